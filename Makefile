@@ -235,6 +235,8 @@ model-tests: build ## run the model tests of mirrors, backups, record copies and
 	$(GO) test -count=1 -timeout 0 -run '^TestRandomRecordsSurvive' ./cli/clitest -copy.seed $(or $(SEED),1) -copy.count $(or $(TIMES),100)
 	$(GO) test -count=1 -timeout 0 -run '^TestEveryConfirmedMessageHasAFate' ./service/queue ./integration/simulation \
 	  -fates.seed $(or $(SEED),1) -fates.count $(or $(TIMES),200)
+	$(GO) test -count=1 -timeout 0 -run '^TestStandbyHasTheQueues' ./integration/simulation \
+	  -standby.seed $(or $(SEED),1) -standby.count $(or $(TIMES),200)
 	BALSA_ROUNDS=10 $(GO) test -tags integration -count=1 -timeout 0 -run '^TestInterruptedCommands' ./integration
 	$(GO) test -count=1 -run Traffic ./cluster/plan -traffic-seeds 1500
 

@@ -11,6 +11,14 @@ import (
 // RestoreHold is the topic setting with which a restore protects its records until the operator resumes the topic.
 const RestoreHold = "balsa.restore.hold"
 
+// QueuePaused is the topic setting that suspends the deliveries of a queue.
+const QueuePaused = "balsa.queue.paused"
+
+// IsPaused reports whether the overrides of a topic pause its queue.
+func IsPaused(overrides map[string]string) bool {
+	return strings.EqualFold(strings.TrimSpace(overrides[QueuePaused]), "true")
+}
+
 // The kinds of holds. The value of RestoreHold is KIND or KIND:TIME.
 const (
 	HoldNone   = "none"

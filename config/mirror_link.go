@@ -8,6 +8,8 @@ type MirrorLink struct {
 	// that a broker with outdated metadata can neither close nor open the partition (rule M2).
 	Generation uint64
 	Phase      MirrorPhase // never MirrorOpening, which means the same to a partition as MirrorPromoted
+	// FailedOver is set if the copy has ended without waiting for its source.
+	FailedOver bool
 }
 
 // MirrorPhase is the progress of a mirrored topic. The numbers are stored in the metadata.

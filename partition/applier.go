@@ -51,6 +51,9 @@ func (a *applier) apply(e segment.Entry, data []byte) (resp any, err error) {
 	case segment.Command:
 		resp, err = a.applyCommandEntry(e)
 	case segment.Gap:
+		if a.follower() != nil {
+			a.applyToLedger(e, nil)
+		}
 		a.mu.Lock()
 		a.state.next = max(a.state.next, e.NextOffset)
 		a.mu.Unlock()
@@ -104,7 +107,10 @@ func (a *applier) applyCommandEntry(e segment.Entry) (resp any, err error) {
 		return nil, a.applyTierCommand(e)
 	}
 
-	// It is one of the partition's own commands. The ledger's lock is never taken under mu, so its start is read first.
+	// It is one of the partition's own commands. The ledger's lock is never taken under mu, so the ledger comes first.
+	if command := a.ledgerCommand(e.Payload); command != nil {
+		a.applyToLedger(e, command)
+	}
 	needed := a.ledgerStart()
 	a.mu.Lock()
 	ended, err := a.applyCommand(e.Payload, needed)

@@ -24,8 +24,8 @@ func (p *Partition) LedgerAt(index uint64) ([]byte, error) {
 }
 
 // ReplayLedger calls f for each entry in the index range (after, upTo] that the ledger has applied, until f returns
-// false. For a batch, f receives a nil command. ReplayLedger fails with ErrOffsetOutOfRange if retention has deleted
-// some of the entries.
+// false. For a batch or a gap, f receives a nil command. ReplayLedger fails with ErrOffsetOutOfRange if retention has
+// deleted some of the entries.
 func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, command []byte) bool) error {
 	upTo = min(upTo, p.applied.Load())
 	if after >= upTo {
@@ -36,10 +36,12 @@ func (p *Partition) ReplayLedger(after, upTo uint64, f func(e segment.Entry, com
 		switch {
 		case e.Index > upTo:
 			return false
-		case e.Type == segment.Batch:
+		case e.Type == segment.Batch, e.Type == segment.Gap && p.follower() != nil:
 			more = f(e, nil)
 		case e.Type == segment.Command && len(e.Payload) > 0 && e.Payload[0] == cmdMachine:
 			more = f(e, e.Payload[1:])
+		case e.Type == segment.Command && p.ledgerCommand(e.Payload) != nil:
+			more = f(e, p.ledgerCommand(e.Payload))
 		}
 		return more && e.Last() < upTo // later entries may not be committed
 	})

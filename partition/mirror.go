@@ -78,8 +78,8 @@ type mirrorWriter struct {
 }
 
 func (m *Mirror) newWriter(generation uint64, role mirrorRole) (*mirrorWriter, error) {
-	if m.o.Machine != nil || generation == 0 {
-		return nil, fmt.Errorf("%w: only the partitions of ordinary topics can be mirrored", ErrNotMirrored)
+	if (m.o.Machine != nil && m.follower() == nil) || generation == 0 {
+		return nil, fmt.Errorf("%w: only the partitions of topics and queues can be mirrored", ErrNotMirrored)
 	}
 	epoch, err := m.replica.serving()
 	return &mirrorWriter{m: m, epoch: epoch, generation: generation, role: role}, err
@@ -243,11 +243,25 @@ func (m *Mirror) Adopt(ctx context.Context, generation uint64, complete time.Tim
 // Promote ends the copy of a mirror with at most the given generation, and opens the partition for clients. It aborts
 // the open transactions first, and then forgets all producers (rule M11). After an error or a change of leader, another
 // call continues the promotion. It does nothing if the log is not closed by such a mirror.
+//
+// A ledger is treated as after a failover (rule M25).
 func (m *Mirror) Promote(ctx context.Context, generation uint64) error {
+	if m.ledger == nil {
+		return m.PromoteComplete(ctx, generation)
+	}
+	return m.promote(ctx, generation, []byte{cmdPromoted, promotedByFailover})
+}
+
+// PromoteComplete is Promote for a copy that has the final state of its source.
+func (m *Mirror) PromoteComplete(ctx context.Context, generation uint64) error {
+	return m.promote(ctx, generation, []byte{cmdPromoted})
+}
+
+func (m *Mirror) promote(ctx context.Context, generation uint64, promoted []byte) error {
 	if s := m.current(); s.phase == mirrorOpen || s.generation > generation {
 		return nil
 	}
-	err := m.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+	err := m.changeWriter(ctx, generation, rolePromote, promoted)
 	if !errors.Is(err, ErrWritesPending) {
 		return err
 	}
@@ -259,7 +273,7 @@ func (m *Mirror) Promote(ctx context.Context, generation uint64) error {
 	if err := m.abortOpen(ctx, generation); err != nil {
 		return err
 	}
-	return m.changeWriter(ctx, generation, rolePromote, []byte{cmdPromoted})
+	return m.changeWriter(ctx, generation, rolePromote, promoted)
 }
 
 // changeWriter logs a command that changes who may write, and waits until it is applied.

@@ -14,12 +14,14 @@ import (
 //	mirrored:   6, the generation of the link (8), the time of completeness in ms (8). Closes the partition
 //	note:       7, what is noted (1), the next offset (8), a value (8), a text. Ignored at any other offset
 //	copy ended: 8. Nothing more is copied, and markers that abort the open transactions follow
-//	promoted:   9. Opens the partition for clients
+//	promoted:   9. Opens the partition for clients. With a ledger, a byte 1 follows after a failover
 const (
 	cmdMirrored   = 6
 	cmdMirrorNote = 7
 	cmdCopyEnded  = 8
 	cmdPromoted   = 9
+
+	promotedByFailover = 1
 )
 
 // What a note records.
@@ -132,6 +134,25 @@ func (s *mirrorState) epochBelow(next int64) int32 {
 		return s.epoch
 	}
 	return s.epochBefore
+}
+
+// follower returns the ledger if it can be mirrored, and otherwise nil.
+func (v *env) follower() Follower {
+	f, _ := v.ledger.(Follower)
+	return f
+}
+
+// ledgerCommand returns what the ledger receives with one of the partition's own commands, or nil. The ledger thus
+// changes its role at the same place in the log as the partition (rule M22).
+func (v *env) ledgerCommand(payload []byte) []byte {
+	switch f := v.follower(); {
+	case f == nil || len(payload) == 0:
+	case payload[0] == cmdMirrored:
+		return f.Closed()
+	case payload[0] == cmdPromoted:
+		return f.Opened(len(payload) > 1)
+	}
+	return nil
 }
 
 func listTxns(open []openTxn) (out []MirrorTxn) {

@@ -197,3 +197,12 @@ type Ledger interface {
 	// Purged returns the offset below which readers of the log get no records. It must be safe for concurrent use.
 	Purged() int64
 }
+
+// Follower may be implemented by a Ledger whose partition can be mirrored. The ledger then also receives the gaps of its
+// log. The commands are not logged by themselves, so the same arguments must always give the same bytes.
+type Follower interface {
+	// Closed returns the command that is applied when a mirror closes the partition for clients.
+	Closed() []byte
+	// Opened returns the command that is applied when the partition is promoted.
+	Opened(failedOver bool) []byte
+}

@@ -238,6 +238,9 @@ func (w *restorer) addEnding(at *SleepPoint) {
 	if p.ledger != nil {
 		add(segment.Command, append([]byte{cmdMachine}, p.ledger.Recovered()...))
 	}
+	if f := p.follower(); f != nil && p.mirror.state.phase != mirrorOpen {
+		add(segment.Command, append([]byte{cmdMachine}, f.Opened(true)...))
+	}
 	for _, t := range p.producers.openTxns() {
 		// The producers of a mirrored partition belong to the mirror's source.
 		commit := p.mirror.state.phase == mirrorOpen && w.source.Commits(t.producerID)

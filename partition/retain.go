@@ -26,6 +26,7 @@ type retention struct {
 	tier        *Tier
 
 	leaderStart atomic.Int64 // the leader's log start, from FollowStart
+	kept        keptRecords
 }
 
 // retainStep limits how many segments one call of Retain deletes (safety rule 19).
@@ -85,7 +86,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 		}
 		return rt.tier.retain(ctx, &c, list, oldest)
 	}
-	segments, needed := rt.log.Segments(), rt.ledgerStart()
+	segments, needed := rt.log.Segments(), rt.needed()
 	size := int64(0)
 	for _, s := range segments {
 		if s.NextOffset <= needed {
@@ -137,7 +138,7 @@ func (rt *retention) retain(ctx context.Context) (more bool, err error) {
 // request calls OnSettled if this replica leads and a segment can be deleted immediately.
 func (rt *retention) request() {
 	_, leads := rt.replica.Leading()
-	if leads && rt.deletesSettled() && rt.log.EndsWithin(rt.replica.LogStart(), rt.ledgerStart()) {
+	if leads && rt.deletesSettled() && rt.log.EndsWithin(rt.replica.LogStart(), rt.needed()) {
 		rt.o.OnSettled()
 	}
 }
@@ -150,7 +151,7 @@ func (rt *retention) closeExpired(c *config.Topic, oldest int64) error {
 		return nil
 	}
 	s := &segments[len(segments)-1]
-	if s.NextOffset == s.BaseOffset || expiresFrom(c, s) >= oldest || s.NextOffset > rt.ledgerStart() {
+	if s.NextOffset == s.BaseOffset || expiresFrom(c, s) >= oldest || s.NextOffset > rt.needed() {
 		return nil
 	}
 	return rt.store.roll()
@@ -194,7 +195,7 @@ func expiresFrom(c *config.Topic, s *segment.Segment) int64 {
 
 // due returns when Retain will close the active segment or, on the leader, delete the oldest segment.
 func (rt *retention) due(c config.Topic, now time.Time, leads bool) time.Time {
-	segments, start, needed := rt.log.Segments(), rt.replica.LogStart(), rt.ledgerStart()
+	segments, start, needed := rt.log.Segments(), rt.replica.LogStart(), rt.needed()
 	size := int64(0)
 	for _, s := range segments {
 		if s.NextOffset > start && s.NextOffset <= needed {
@@ -202,6 +203,9 @@ func (rt *retention) due(c config.Topic, now time.Time, leads bool) time.Time {
 		}
 	}
 	var due earliest
+	if needed < rt.ledgerStart() {
+		due.add(now.Add(keptFor))
+	}
 	if list := rt.tier.list.Load(); leads && !list.empty() {
 		due.add(rt.tier.retentionDue(&c, list, now))
 		leads = false // the oldest segment expires only after the objects

@@ -340,8 +340,22 @@ func TestMirrorOfQueuesNeedsConsent(t *testing.T) {
 	t.Parallel()
 	source, c := twoClusters(t)
 	source.must("queue declare jobs")
+	c.must("vhost create team")
 	for _, words := range []string{"are not copied", "jobs", "--yes"} {
-		c.fails("mirror create old --from "+source.addr, base.ExitUsage, words)
+		c.fails("mirror create old --into-vhost team --from "+source.addr, base.ExitUsage, words)
 	}
-	c.must("mirror create old --yes --from "+source.addr, "created")
+	c.must("mirror create old --into-vhost team --yes --from "+source.addr, "created")
+}
+
+func TestMirrorRescuesTheMessagesOfAFormerPrimary(t *testing.T) {
+	t.Parallel()
+	source, c := twoClusters(t)
+	source.must("queue declare jobs")
+	c.must("mirror create old --wait --from " + source.addr)
+	c.must("mirror failover old --trial --yes")
+	source.feed("publish --queue jobs", "stranded\n")
+	c.must("mirror reverse old --wait")
+	source.must("mirror rescue old --dry-run", "1 message of 1 queue (jobs) would be moved")
+	source.must("mirror rescue old", "moved 1 message of 1 queue (jobs)")
+	c.must("get jobs", "stranded")
 }

@@ -138,3 +138,42 @@ func TestCommandsMarkWhatHasNoEffect(t *testing.T) {
 	c.must("exchange list", "x-expires=60000 (no effect: x-expires)")
 	c.must("policy list", "(no effect: ha-mode)")
 }
+
+func TestPausedQueueDeliversNothing(t *testing.T) {
+	t.Parallel()
+	address, _ := runBroker(t, nil)
+	c := commands{t, address}
+	c.must("queue declare jobs --argument x-partitions=2")
+	conn, err := amqp.Dial("amqp://guest:guest@" + address + "/")
+	testkit.Must(t, err)
+	defer conn.Close()
+	ch, err := conn.Channel()
+	testkit.Must(t, err)
+	deliveries, err := ch.Consume("jobs", "", false, false, false, false, nil)
+	testkit.Must(t, err)
+	c.feed("publish --queue jobs", "before\n")
+	held := <-deliveries
+
+	// The consumer keeps its message. The new ones stay ready, although it has room for them.
+	for range 2 {
+		c.must("queue pause jobs", "jobs: paused")
+	}
+	c.feed("publish --queue jobs", "a\nb\nc\n")
+	c.must("queue list", "paused")
+	c.must("queue describe jobs", "paused", "3 ready", "1 unacknowledged")
+	if _, got, err := ch.Get("jobs", true); got || err != nil {
+		t.Fatalf("a get from a paused queue returns %t, %v", got, err)
+	}
+	testkit.Must(t, held.Ack(false))
+
+	c.must("queue resume jobs", "jobs: resumed")
+	for range 3 {
+		if d := <-deliveries; d.Redelivered || string(d.Body) == "before" {
+			t.Errorf("after the pause: %q, redelivered %t", d.Body, d.Redelivered)
+		}
+	}
+	c.fails("queue pause missing jobs", base.ExitNotFound, "missing")
+	c.must("queue list", "paused")
+	c.must("topic create events")
+	c.fails("queue pause events", base.ExitFailed, "cannot be paused")
+}

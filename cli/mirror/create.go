@@ -17,8 +17,8 @@ func createCommand() *cli.Command {
 	return &cli.Command{
 		Name: "create", Usage: "start to copy another cluster", ArgsUsage: "MIRROR",
 		Description: `The brokers copy the source's records at their original offsets, with topic settings, group
-offsets and ACLs. They also copy topics that appear later. Nothing is written to the source. The messages of
-queues are not copied, so the command asks for confirmation if the source has queues.
+offsets and ACLs. They also copy topics that appear later. Nothing is written to the source. The queues of a
+Balsa source are copied with their messages. If that is not possible, the command asks for confirmation.
 
 If this cluster requires no login or enforces less than the source, the mirror needs --accept security. ACLs that
 apply to more than the mirror's topics are copied only if mirror.acl.include is set. --dry-run runs balsa mirror check.

@@ -27,8 +27,8 @@ cluster at --brokers. Its topics are read-only until they are promoted. To migra
 promote in this order. For a standby cluster, leave the mirror running until you need failover or reverse.`,
 		Subcommands: []*cli.Command{
 			checkCommand(), createCommand(), listCommand(), statusCommand(), verifyCommand(), promoteCommand(),
-			cancelCommand(), failoverCommand(), reverseCommand(), resetCommand(), alterCommand(), pauseCommand(),
-			resumeCommand(), deleteCommand(),
+			cancelCommand(), failoverCommand(), reverseCommand(), resetCommand(), rescueCommand(), alterCommand(),
+			pauseCommand(), resumeCommand(), deleteCommand(),
 		},
 	}
 }

@@ -196,10 +196,10 @@ func describeFailover(r *api.MirrorResult, preview bool) (outcome string, lines 
 func reverseCommand() *cli.Command {
 	return &cli.Command{
 		Name: "reverse", Usage: "swap the roles of this cluster and its Balsa source", ArgsUsage: "MIRROR",
-		Description: `The source closes its topics for producers, this cluster finishes the copy and makes the topics
-writable, and the source then mirrors this cluster. No record is lost or copied again. Move the clients to this cluster
-afterwards. The command is refused if something would stay behind, such as the messages of a queue that is no dead-letter
-queue. If an obstacle appears later, the source is opened again. Messages that arrive meanwhile are only named.
+		Description: `The source closes its topics and queues, this cluster finishes the copy and makes them
+writable, and the source then mirrors this cluster. No record or message is lost or copied again. Move the clients to
+this cluster afterwards. The command is refused if something would stay behind. If an obstacle appears later, the source
+is opened again.
 
 All topics of the mirror are switched. The flags describe the new mirror at the source, so --from names brokers of this
 cluster. If this cluster requires authentication, the source's brokers need a properties file for that mirror. The

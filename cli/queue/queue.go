@@ -23,7 +23,7 @@ func Command() *cli.Command {
 		Subcommands: []*cli.Command{
 			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
 			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
-			queueCommitCommand(), queueRollbackCommand(),
+			queuePauseCommand(), queueResumeCommand(), queueCommitCommand(), queueRollbackCommand(),
 		},
 	}
 }
@@ -46,7 +46,7 @@ Examples:
 		),
 		Action: func(c *cli.Context) error {
 			columns := "name,type,state,messages_ready,messages_delayed,messages_unacknowledged,consumers," +
-				"head_message_timestamp"
+				"head_message_timestamp,paused"
 			if base.JSONOutput(c) {
 				columns += ",vhost,topic,partitions,leader,members,online,durable,auto_delete,exclusive,arguments," +
 					"policy,operator_policy,no_effect,messages"
@@ -61,7 +61,10 @@ Examples:
 					continue
 				}
 				queues = append(queues, q)
-				rows = append(rows, []string{q.Name, q.Type, base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed), base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest), q.State})
+				rows = append(rows, []string{
+					q.Name, q.Type, base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed),
+					base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest), q.StateText(),
+				})
 			}
 			header := []string{"QUEUE", "TYPE", "READY", "DELAYED", "UNACKNOWLEDGED", "CONSUMERS", "OLDEST", "STATE"}
 			return base.Show(c, queues, header, rows)
@@ -104,8 +107,8 @@ const nodePrefix = "balsa@"
 
 func printQueue(w io.Writer, q *api.Queue, bindings []api.Binding) error {
 	brokers := strings.ReplaceAll(strings.Join(q.Members, ","), nodePrefix, "")
-	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", base.OneLine(q.Name), q.Type, q.Topic, q.State,
-		cmp.Or(strings.TrimPrefix(q.Leader, nodePrefix), "-"), brokers)
+	fmt.Fprintf(w, "%s  type %s, topic %s, %s, leader %s, replicas on %s\n", base.OneLine(q.Name), q.Type, q.Topic,
+		q.StateText(), cmp.Or(strings.TrimPrefix(q.Leader, nodePrefix), "-"), brokers)
 	for _, flag := range []struct {
 		set  bool
 		text string

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -163,6 +164,10 @@ func (r SettingsRules) topicCommand(
 		r.Image.CheckEndpoints(t.Name, next),
 		validateTiering(next, r.Remote),
 	)
+	pauses := config.IsPaused(next) != config.IsPaused(t.Configs)
+	if err == nil && pauses && r.Image.Feature(meta.FeatureBalsa) < meta.StandbyLevel {
+		err = fmt.Errorf("%s needs balsa.version %d: finish the upgrade first", config.QueuePaused, meta.StandbyLevel)
+	}
 	everywhere = config.SchemaRulesOf(next) != t.Schema ||
 		next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
 	return meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}, everywhere, invalidConfig(err)

@@ -38,6 +38,8 @@ type Queue struct {
 	TopicID string `json:"topic_id,omitempty"`
 	// OperatorPolicy names the operator policy that bounds the queue, if there is one.
 	OperatorPolicy string `json:"operator_policy,omitempty"`
+	// Paused is set while the deliveries are suspended.
+	Paused bool `json:"paused,omitempty"`
 	// Stalled is why a message that is being dead-lettered or forwarded has to wait.
 	Stalled string `json:"stalled,omitempty"`
 	// Dropped counts the messages that were dropped since the brokers started, by reason. It is not set in a list.
@@ -52,6 +54,14 @@ func (q *Queue) Waiting() (n int64) {
 		}
 	}
 	return n
+}
+
+// StateText returns State, or "paused" for a running queue whose deliveries are suspended.
+func (q *Queue) StateText() string {
+	if q.Paused && q.State == "running" {
+		return "paused"
+	}
+	return q.State
 }
 
 // PolicyName returns the name of the queue's policy, or "" if it has none.
@@ -98,6 +108,16 @@ func (c Client) DeleteQueue(ctx context.Context, vhost, name string, only Condit
 // PurgeQueue removes the ready and delayed messages, and returns their number as DeleteQueue does.
 func (c Client) PurgeQueue(ctx context.Context, vhost, name string) (*int64, error) {
 	return c.removeMessages(ctx, Path("queues", vhost, name, "contents")+"?count=true")
+}
+
+// PauseQueue suspends or resumes the deliveries of a queue.
+func (c Client) PauseQueue(ctx context.Context, vhost, name string, paused bool) error {
+	path := Path("queues", vhost, name, "pause")
+	if !paused {
+		return c.delete(ctx, path)
+	}
+	_, err := c.put(ctx, path, nil)
+	return err
 }
 
 func (c Client) removeMessages(ctx context.Context, path string) (*int64, error) {

@@ -49,7 +49,7 @@ func (c Client) ChangeMirror(
 type NewMirror struct {
 	Name     string            `json:"name"`
 	Settings map[string]string `json:"settings"`
-	// WithoutMessages is the consent that a source with queues needs; see ErrMessagesNotCopied.
+	// WithoutMessages is the consent for a source whose queues can only be declared; see ErrMessagesNotCopied.
 	WithoutMessages bool `json:"without_messages,omitempty"`
 	// At is the time of the first attempt in Unix milliseconds, by which a broker recognizes a repeated request. It is
 	// sent in the query, because older brokers reject unknown fields.
@@ -81,6 +81,9 @@ const (
 	// MirrorReset deletes copies, so that they are copied again (Topics, which is required). With Force it also deletes
 	// local topics that keep the mirror from copying the source's topics of the same name.
 	MirrorReset MirrorAction = "reset"
+	// MirrorRescue moves the messages that only a former primary has to its source, and resets their queues (Topics). It
+	// must be repeated until MirrorResult.Left is 0.
+	MirrorRescue MirrorAction = "rescue"
 	// MirrorDelete deletes the mirror (DeleteTopics). Promoted topics are always kept.
 	MirrorDelete MirrorAction = "delete"
 )
@@ -88,7 +91,7 @@ const (
 // MirrorActions lists all actions.
 var MirrorActions = []MirrorAction{
 	MirrorAlter, MirrorPause, MirrorResume, MirrorPromote, MirrorCancel, MirrorFailover, MirrorReverse, MirrorReset,
-	MirrorDelete,
+	MirrorRescue, MirrorDelete,
 }
 
 // Route returns the method and the path of the action, given the path of the mirror.
@@ -129,6 +132,9 @@ type MirrorResult struct {
 	LeftOut []MirrorNotice `json:"left_out,omitempty"`
 	// Overrides lists the differences between the clusters that a forced reversal decides in favour of this one.
 	Overrides []string `json:"overrides,omitempty"`
+	// Moved counts the messages that this request of a rescue has moved, and Left those that remain.
+	Moved int64 `json:"moved,omitempty"`
+	Left  int64 `json:"left,omitempty"`
 }
 
 // MirrorTransaction is a transaction of the source that is open in a partition's copy.

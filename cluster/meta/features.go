@@ -42,11 +42,16 @@ const (
 	//	20 see TeamsLevel
 	//	21 see BoundsLevel
 	//	22 see LinksLevel
+	//	23 see StandbyLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 22
+const BalsaLevel = 23
+
+// StandbyLevel is the balsa.version from which queues can be mirrored with their messages, and paused. Older brokers
+// could not apply the ledger's commands.
+const StandbyLevel = 23
 
 // KeptLevel is the balsa.version from which a cluster keeps the messages that older brokers drop by default.
 const KeptLevel = 19

@@ -114,6 +114,20 @@ func (i *Image) QueueClosedBy(t *Topic) *Mirror {
 	return nil
 }
 
+// TopicOrCopy is like TopicByID, but also finds the copy of another cluster's topic with that ID. It is for the IDs in
+// messages, which a mirror copies as they are. It may visit all topics.
+func (i *Image) TopicOrCopy(id TopicID) *Topic {
+	if t := i.TopicByID(id); t != nil || len(i.mirrors) == 0 || id == (TopicID{}) {
+		return t
+	}
+	for t := range i.Topics() {
+		if t.Mirror != nil && t.Mirror.SourceID == id {
+			return t
+		}
+	}
+	return nil
+}
+
 // MirrorNames returns the sorted names of all mirrors.
 func (i *Image) MirrorNames() []string { return slices.Sorted(maps.Keys(i.mirrors)) }
 
@@ -136,6 +150,7 @@ func (t *Topic) MirrorLink() config.MirrorLink {
 	link := config.MirrorLink{Name: t.Mirror.Name, Generation: t.Mirror.Generation, Phase: t.Mirror.Phase}
 	if link.Phase.Opens() {
 		link.Phase = MirrorPromoted
+		link.FailedOver = t.Mirror.FailedOver && !t.Mirror.Reversed // a cancelled reversal has copied nothing
 	}
 	return link
 }

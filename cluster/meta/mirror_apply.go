@@ -66,6 +66,9 @@ func CheckMirrorName(name string) error {
 // NeedsMirrorLevel returns an error while the cluster may have brokers that do not know mirrors.
 func (i *Image) NeedsMirrorLevel() error { return i.NeedsLevel(MirrorLevel, "Mirrors") }
 
+// MirrorsQueues reports whether the cluster can copy queues with their messages, in either direction.
+func (i *Image) MirrorsQueues() bool { return i.Feature(FeatureBalsa) >= StandbyLevel }
+
 // FindMirror is like Mirror, but returns an error for a missing mirror.
 func (i *Image) FindMirror(name string) (*Mirror, error) {
 	if m := i.Mirror(name); m != nil {
@@ -132,7 +135,7 @@ func (c UpdateMirror) apply(e *edit) (any, error) {
 	}
 	for _, l := range c.Links {
 		if t := img.TopicByID(l.Topic); t != nil {
-			if err := checkLink(c.Name, t, &l.Link); err != nil {
+			if err := img.checkLink(c.Name, t, &l.Link); err != nil {
 				return nil, err
 			}
 		}
@@ -172,10 +175,11 @@ func (c UpdateMirror) apply(e *edit) (any, error) {
 
 // checkLink checks that a topic may get a link. In particular, a promotion that is decided cannot be taken back,
 // because clients may have written since.
-func checkLink(mirror string, t *Topic, next *TopicMirror) error {
+func (i *Image) checkLink(mirror string, t *Topic, next *TopicMirror) error {
 	old := t.Mirror
 	switch {
-	case next.Name != mirror || len(next.Stopped) > maxConfigLength || t.Internal || t.HasLedger():
+	case next.Name != mirror || len(next.Stopped) > maxConfigLength || t.Internal,
+		t.HasLedger() && (t.Temporary() || !i.MirrorsQueues()):
 		return refuse(kerr.InvalidRequest, "topic %s cannot be linked to mirror %s", t.Name, mirror)
 	case next.Generation == 0 && old != nil && old.Phase != MirrorPromoted:
 		return refuse(kerr.InvalidRequest,
@@ -221,7 +225,7 @@ func (c CreateMirroredTopic) apply(e *edit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, queue := c.Configs[QueueConfig]; queue || c.Internal {
+	if _, queue := c.Configs[QueueConfig]; (queue && !e.img.MirrorsQueues()) || c.Internal {
 		return nil, refuse(kerr.InvalidRequest, "queues and internal topics cannot be mirrored")
 	}
 	if m.Paused || !m.Phase.Copies() {

@@ -7,6 +7,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/balsa-broker/balsa/config"
 )
 
 // maxQueueMessage is the maximum batch size and the segment size of a queue's topic. Small segments free the space of
@@ -47,6 +49,9 @@ func (q *Queue) ArgumentConfigs() map[string]string {
 	}
 	return configs
 }
+
+// Paused reports whether the topic is a queue whose deliveries are suspended. t may be nil.
+func (t *Topic) Paused() bool { return t != nil && t.HasLedger() && config.IsPaused(t.Configs) }
 
 // Partitions is how many partitions the queue is declared with.
 func (q *Queue) Partitions() int32 {

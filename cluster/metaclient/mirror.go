@@ -16,8 +16,9 @@ func HasOwnRetention(m *meta.Mirror) bool {
 
 // FollowsSourceRetention reports whether only the source's log start deletes the records of a topic (rule M12). The
 // segments of a copy end at other offsets, so the same settings would delete records that the source still serves.
+// The copy of a queue deletes what its own ledger has settled.
 func FollowsSourceRetention(img *meta.Image, t *meta.Topic) bool {
-	if !t.Mirrored() {
+	if !t.Mirrored() || t.HasLedger() {
 		return false
 	}
 	m := img.Mirror(t.Mirror.Name)

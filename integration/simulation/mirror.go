@@ -44,6 +44,7 @@ func NewPair(o Options) (*Pair, error) {
 	o.Logger = logger.With("cluster", "target")
 	o.Seed, o.Brokers, o.Network, o.Subnet = o.Seed+1<<32, 3, p.Source.net, 1
 	o.Settings = map[string]string{"balsa.mirror.dir": ""}
+	maps.Copy(o.Settings, p.Source.o.Settings)
 	if p.Target, err = New(o); err != nil {
 		return nil, errors.Join(err, p.Source.Close())
 	}

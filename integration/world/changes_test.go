@@ -57,6 +57,7 @@ func (m *model) allChanges() []walk.Action {
 		{Name: "declare a queue", Weight: 2, Do: m.withNew(kindQueue, m.declareQueue)},
 		{Name: "delete a queue", Weight: 2, Do: m.withAny(kindQueue, m.deleteQueue)},
 		{Name: "unbind a queue", Weight: 1, Do: m.withAny(kindQueue, m.unbind)},
+		{Name: "purge a queue", Weight: 1, Do: m.withAny(kindQueue, m.purge)},
 		{Name: "publish", Weight: 1, Do: m.withAny(kindQueue, m.publish)},
 	}
 }
@@ -227,7 +228,6 @@ func (m *model) declareQueue(queue string) {
 func (m *model) deleteQueue(queue string) {
 	m.primary.run("queue", "delete", queue, "--yes")
 	m.did(queue, "is deleted")
-	m.obsolete = append(m.obsolete, queue)
 	if m.OneIn(2) {
 		m.declareQueue(queue)
 	} else {
@@ -242,16 +242,27 @@ func (m *model) unbind(queue string) {
 	m.did(queue, "is unbound")
 }
 
+func (m *model) purge(queue string) {
+	m.primary.run("queue", "purge", queue, "--yes")
+	m.did(queue, "is purged")
+}
+
 func (m *model) publish(queue string) {
+	if !m.offer(queue) {
+		m.Fatalf("%s does not confirm a message for %s", m.primary.name, queue)
+	}
+}
+
+// offer publishes a message that the primary may refuse.
+func (m *model) offer(queue string) (confirmed bool) {
 	testkit.Must(m.T, m.primary.withChannel(func(c *amqp.Channel) error {
 		if err := c.Confirm(false); err != nil {
 			return err
 		}
 		confirm, err := c.PublishWithDeferredConfirm("", queue, true, false, amqp.Publishing{Body: []byte("job")})
-		if err == nil && !confirm.Wait() {
-			err = errors.New("the message is not confirmed")
-		}
+		confirmed = err == nil && confirm.Wait()
 		return err
 	}))
-	m.did(queue, "gets a message")
+	m.did(queue, "gets a message (confirmed: %t)", confirmed)
+	return confirmed
 }

@@ -55,7 +55,7 @@ func (m *model) createMirror() {
 	}
 }
 
-// deleteMirror deletes the standby's mirror and topics. Its users, ACLs and queues stay.
+// deleteMirror deletes the standby's mirror and copies. Its users and ACLs stay.
 func (m *model) deleteMirror() {
 	m.endBothWays()
 	m.repair(false)
@@ -166,11 +166,7 @@ func (m *model) repair(thorough bool) {
 	m.Step("the operator repairs the mirror (thoroughly: %v)", thorough)
 	if thorough {
 		m.primary.removeACLs(kadm.NewACLs().Groups().Deny("User:ANONYMOUS").DenyHosts())
-		for f := range m.check(m.primary).facts {
-			if f.aspect == aspectMessages {
-				m.primary.run("queue", "purge", f.name, "--yes")
-			}
-		}
+		m.check(m.primary)
 		m.deleteRevoked()
 		m.primary.deleteGroups(m.names[kindShare]...)
 		delete(m.names, kindShare)
@@ -198,7 +194,7 @@ func (m *model) deleteCopies(names ...string) {
 			m.standby.try("topic", "alter", name, "-c", "balsa.schema.registry=false")
 		}
 		if here.isQueue(name) {
-			m.standby.run("queue", "delete", name, "--yes")
+			m.standby.run("queue", "delete", name, "--yes", "--if-exists")
 		} else {
 			m.standby.deleteTopic(name)
 		}

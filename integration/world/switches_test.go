@@ -117,13 +117,8 @@ func (m *model) adopt(primary, standby state) {
 		m.settled[f] = primary.facts[f]
 		delete(m.revoked, permission{f, primary.facts[f]})
 		isTopic := strings.HasPrefix(f.name, kindTopic) && f.about == "" && !slices.Contains(topicSettings, f.aspect)
-		if isTopic || f.aspect == aspectArguments || f.name == schemaTopic {
+		if isTopic || f.aspect == aspectArguments || f.aspect == aspectMessages || f.name == schemaTopic {
 			m.obsolete = append(m.obsolete, f.name)
-		}
-	}
-	for f := range standby.facts {
-		if f.aspect == aspectMessages { // They stay, even if the primary's queue is drained.
-			m.settled[f] = ""
 		}
 	}
 	for name, t := range standby.topics {
@@ -200,7 +195,8 @@ func (m *model) finishReversal(old state) {
 	}
 }
 
-// reverseInTraffic publishes a message after a reversal has begun. An open transaction keeps it from ending sooner.
+// reverseInTraffic publishes messages before and after a reversal has begun. An open transaction keeps it from
+// ending sooner.
 func (m *model) reverseInTraffic() {
 	queue, name := m.anyOf(kindQueue, m.declareQueue), m.unique(kindTopic)
 	m.createTopic(m.primary, name, false)
@@ -210,14 +206,15 @@ func (m *model) reverseInTraffic() {
 	defer producer.Close()
 	testkit.Must(m.T, producer.BeginTransaction())
 	p := m.produceWith(producer, m.primary, name)
-	out, begun := m.mirror("reverse")
 	m.publish(queue)
+	out, begun := m.mirror("reverse")
+	m.offer(queue)
 	testkit.Must(m.T, producer.EndTransaction(deadline(m.T), kgo.TryCommit))
 	m.primary.topics[name].logs[p].end++
 	m.primary.awaitCopy(m.primary, name) // The marker is written after the response.
 	want := m.expected()
 	if begun {
-		m.Saw("a queue receives a message during a reversal")
+		m.Saw("a queue is offered a message during a reversal")
 	}
 	if !isPromoted(m.awaitSwitch()) {
 		m.checkNotSwitched()

@@ -17,7 +17,7 @@ import (
 
 const (
 	mirrorTimeout = 35 * time.Second
-	// maxMirrorRequest limits the body of a request about a mirror. A reversal lists every partition, and may be larger.
+	// maxMirrorRequest limits the body of a request about a mirror. Those between clusters list every partition.
 	maxMirrorRequest   = 1 << 20
 	maxReversalRequest = 32 << 20
 	// maxAuditedTopics limits the topics that the audit line of an action names.
@@ -31,6 +31,7 @@ type Mirrors interface {
 	Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error)
 	Change(ctx context.Context, name string, do api.MirrorAction, change api.MirrorChange) (*api.MirrorResult, error)
 	Reverse(ctx context.Context, r api.MirrorReversal) (*api.MirrorReversalResult, error)
+	Ledgers(ctx context.Context, r api.MirrorLedgerRequest) (*api.MirrorLedgers, error)
 	Definitions(since uint64, asker string) *api.MirrorDefinitions
 	TeamTopics(since uint64) *api.MirrorTeamTopics
 }
@@ -50,6 +51,13 @@ func (s *Server) mirrorRoutes(mux *authorizingMux) {
 		}))
 	}
 	mux.Handle("POST /v1/mirror-reversal", s.mirrorRoute(s.reverseMirror))
+	mux.Handle("POST /v1/mirror-ledgers", s.mirrorRoute(func(r *http.Request, m Mirrors) (any, error) {
+		var req api.MirrorLedgerRequest
+		if err := readMirrorRequest(r, maxReversalRequest, &req, false); err != nil { // the sender may be newer
+			return nil, err
+		}
+		return m.Ledgers(r.Context(), req)
+	}))
 	mux.Handle("GET /v1/mirror-definitions", s.mirrorRoute(func(r *http.Request, m Mirrors) (any, error) {
 		since, _ := strconv.ParseUint(r.URL.Query().Get("since"), 10, 64) // without a version, all are returned
 		return m.Definitions(since, r.URL.Query().Get("copied_from")), nil

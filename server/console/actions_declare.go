@@ -39,6 +39,14 @@ func declareActions() []*action {
 			fields: []field{queueParam, vhostParam},
 		},
 		{
+			name: "pause-queue", section: "queues", title: "Pause a queue", verb: "Pause", prepare: pauseQueue(true),
+			fields: []field{queueParam, vhostParam},
+		},
+		{
+			name: "resume-queue", section: "queues", title: "Resume a queue", verb: "Resume", prepare: pauseQueue(false),
+			fields: []field{queueParam, vhostParam},
+		},
+		{
 			name: "delete-queue", section: "queues", title: "Delete a queue", verb: "Delete", danger: true, prepare: deleteQueue,
 			fields: []field{queueParam, vhostParam},
 		},
@@ -210,6 +218,35 @@ func purgeQueue(v *visit, in url.Values) (*Change, error) {
 	}
 	c.deletes(q.known(*q.Ready + orZero(q.Delayed)))
 	return c, nil
+}
+
+// pauseQueue returns the action that suspends or resumes the deliveries of a queue.
+func pauseQueue(paused bool) func(*visit, url.Values) (*Change, error) {
+	command, says, done := "queue resume", "Deliver the messages of the queue %s%s again.", "Resumed the queue %s."
+	if paused {
+		command, done = "queue pause", "Paused the queue %s."
+		says = "Deliver no messages of the queue %s%s until it is resumed. It still accepts messages, and they can expire."
+	}
+	return func(v *visit, in url.Values) (*Change, error) {
+		vhost, name := vhostOf(in), in.Get("queue")
+		q, err := v.queue(vhost, name)
+		if err != nil {
+			return nil, err
+		}
+		if q.Ready == nil {
+			return nil, operations.Invalid("%s is a stream, which cannot be paused", humanize.Name(name))
+		}
+
+		return &Change{
+			Says:    fmt.Sprintf(says, humanize.Name(name), inVHost(vhost)),
+			Command: v.command(command, []string{name}, vhostFlags(vhost)...),
+			back:    link("queue", "vhost", vhost, "queue", name),
+			do: func() (string, error) {
+				err := v.adm.API().PauseQueue(v.ctx, vhost, name, paused)
+				return fmt.Sprintf(done, humanize.Name(name)), missingIn(err, vhost, "queue", name)
+			},
+		}, nil
+	}
 }
 
 // lossText says what is lost when a queue is deleted.

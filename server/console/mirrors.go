@@ -147,6 +147,14 @@ func mirrorActions() []*action {
 			danger: true, fields: []field{mirrorParam, topics},
 			prepare: changeMirror(api.MirrorFailover, "has failed over", describeFailover),
 		},
+		{
+			name: "rescue-mirror", section: "operations", list: "mirrors", title: "Rescue messages", verb: "Rescue",
+			fields: []field{mirrorParam, topics},
+			prepare: changeMirror(api.MirrorRescue, "has moved the messages", func(name string, r *api.MirrorResult) string {
+				return fmt.Sprintf("Move %s that only this cluster has to the source of the mirror %s. Their queues "+
+					"are then copied again.", pluralText(int(r.Left), "message"), name)
+			}),
+		},
 	}
 }
 
@@ -196,7 +204,11 @@ func changeMirror(
 			Says: describe(humanize.Name(name), preview), Columns: []string{"Topic"}, back: link("mirror", "mirror", name),
 			Command: v.command("mirror "+string(do), []string{name}, flagsOf(in, "topics")...),
 			do: func() (string, error) {
-				_, err := v.adm.API().ChangeMirror(v.ctx, name, do, api.MirrorChange{Topics: topics})
+				result, err := v.adm.API().ChangeMirror(v.ctx, name, do, api.MirrorChange{Topics: topics})
+				if err == nil && result.Left > 0 {
+					return fmt.Sprintf("The mirror has moved %s, and %d are left. Repeat the rescue.",
+						pluralText(int(result.Moved), "message"), result.Left), nil
+				}
 				return "The mirror " + humanize.Name(name) + " " + outcome + ".", err
 			},
 		}

@@ -61,6 +61,8 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 		return named(kmsg.ACLOperationDelete, onGroup, "group")
 	case "do/purge-queue", "do/redrive":
 		return auth.OnQueue(kmsg.ACLOperationRead, vhost, queue), queue != ""
+	case "do/pause-queue", "do/resume-queue":
+		return auth.OnQueue(kmsg.ACLOperationAlterConfigs, vhost, queue), queue != ""
 	case "do/declare-queue":
 		return auth.OnQueue(kmsg.ACLOperationCreate, vhost, queue), queue != ""
 	case "do/delete-queue":

@@ -289,6 +289,10 @@ func mirrorOperations() []operation {
 		query: query("since", "copied_from"),
 		about: "For a mirror in another cluster: the users, quotas, exchanges and policies of this one.",
 	}, operation{
+		pattern: "POST /v1/mirror-ledgers", answers: answer[api.MirrorLedgers](),
+		about:   "For a mirror in another cluster: the state of the messages in the queues of this one.",
+		consent: api.MirrorHeader, request: reflect.TypeFor[api.MirrorLedgerRequest](),
+	}, operation{
 		pattern: "GET /v1/mirror-team-topics", answers: answer[api.MirrorTeamTopics](), query: query("since"),
 		about: "For a mirror in another cluster: the names of the topics that belong to teams.",
 	}, operation{

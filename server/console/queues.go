@@ -56,6 +56,7 @@ type QueueRow struct {
 	Durable    bool           `json:"durable"`
 	Exclusive  bool           `json:"exclusive"`
 	AutoDelete bool           `json:"auto_delete"`
+	Paused     bool           `json:"paused,omitempty"`
 	Declared   *bool          `json:"declared,omitempty"` // false for a plain topic; nil in a list
 	Stats      struct {
 		Published    perSecond `json:"publish_details"`
@@ -149,7 +150,8 @@ var sortColumns = map[string]string{
 
 // queueColumns lists the fields of a QueueRow.
 const queueColumns = "name,type,state,topic,leader,messages_ready,messages_unacknowledged,messages_delayed,consumers," +
-	"head_message_timestamp,arguments,effective_policy_definition,policy,durable,exclusive,auto_delete,message_stats"
+	"head_message_timestamp,arguments,effective_policy_definition,policy,durable,exclusive,auto_delete," +
+	"message_stats,paused"
 
 // readQueues first reads only the fields that determine the order of the queues, and then all fields of one page.
 func readQueues(v *visit) (*Queues, error) {

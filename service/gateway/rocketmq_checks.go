@@ -93,7 +93,7 @@ func (g *Gateway) passCheck(
 		return errNoProducer
 	}
 	topicID, _ := check.TargetTopic()
-	target := g.o.Image().TopicByID(topicID)
+	target := g.o.Image().TopicOrCopy(topicID)
 	offset, ok := check.KafkaOffset()
 	if target == nil || !ok {
 		return nil // the topic was deleted, so the half message can only become a dead letter

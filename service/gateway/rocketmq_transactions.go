@@ -135,7 +135,7 @@ func (p *decided) authorize() error {
 	}
 	for _, half := range halves.Found {
 		topicID, _ := (&message.Message{Properties: half.Properties}).TargetTopic()
-		if t := s.g.o.Image().TopicByID(topicID); t != nil {
+		if t := s.g.o.Image().TopicOrCopy(topicID); t != nil {
 			if err := s.UnlessDenied(p.w.request, s.toSend(topology.Name(t))); err != nil {
 				return err
 			}

@@ -232,6 +232,18 @@ func (s *Session) PurgeQueue(ctx context.Context, vhost, name string) (messages 
 	return messages, err
 }
 
+// PauseQueue suspends or resumes the deliveries of a queue. It needs the same permission as the topic setting.
+func (s *Session) PauseQueue(ctx context.Context, vhost, name string, paused bool) error {
+	x := queueChange("pause queue", kmsg.ACLOperationAlterConfigs, vhost, name)
+	x.audit = "resumed queue " + name
+	if paused {
+		x.audit = "paused queue " + name
+	}
+	x.watched = func(img *meta.Image) any { return img.Queue(vhost, name).Paused() }
+
+	return s.apply(ctx, x, func() error { return s.g.o.Queues.PauseQueue(ctx, vhost, name, s.client.Owner, paused) })
+}
+
 // CancelDelayed removes the delayed message at an offset or, if that is negative, all those with a message ID.
 func (s *Session) CancelDelayed(
 	ctx context.Context, vhost, name string, partition int32, offset int64, id string,

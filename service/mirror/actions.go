@@ -78,7 +78,7 @@ func (s *Service) createMirror(ctx context.Context, m api.NewMirror, clusterID s
 		if err := s.checkSecurity(ctx, src, config.ResolveMirror(m.Settings)); err != nil {
 			return nil, err
 		}
-		if err := checkQueues(ctx, src, m); err != nil {
+		if err := checkQueues(ctx, src, s.node.Image(), m); err != nil {
 			return nil, err
 		}
 	}
@@ -164,7 +164,7 @@ func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorRes
 	run := map[api.MirrorAction]func(context.Context, *action) error{
 		api.MirrorAlter: s.alter, api.MirrorPause: s.pause, api.MirrorResume: s.pause, api.MirrorPromote: s.promote,
 		api.MirrorCancel: s.cancelPromotion, api.MirrorFailover: s.failover, api.MirrorReverse: s.reverse,
-		api.MirrorReset: s.reset, api.MirrorDelete: s.delete,
+		api.MirrorReset: s.reset, api.MirrorRescue: s.rescue, api.MirrorDelete: s.delete,
 	}[req.Do]
 	if run == nil {
 		return nil, fmt.Errorf("a mirror has no action %.100q", req.Do)
@@ -176,7 +176,9 @@ func (s *Service) change(ctx context.Context, req changeRequest) (*api.MirrorRes
 	if err := checkSameNames(m, req); err != nil {
 		return nil, err
 	}
-	selects := []api.MirrorAction{api.MirrorPromote, api.MirrorCancel, api.MirrorFailover, api.MirrorReset}
+	selects := []api.MirrorAction{
+		api.MirrorPromote, api.MirrorCancel, api.MirrorFailover, api.MirrorReset, api.MirrorRescue,
+	}
 	if req.Topics != "" && !slices.Contains(selects, req.Do) {
 		return nil, fmt.Errorf("%s applies to the whole mirror, so it accepts no --topics", req.Do)
 	}

@@ -236,8 +236,9 @@ func (c *checker) checkSettings(ctx context.Context) error {
 		c.warn("Make sure that this cluster has room for their whole retention.",
 			"The sizes leave out the records in tiered storage, which are copied too: %s.", firstNames(tiered))
 	}
-	if len(c.queues) > 0 {
-		c.warn("", "These queues would be declared, but their messages are not copied: %s.", firstNames(c.queues))
+	if len(c.queues) > 0 && !c.source.hasLedgers(ctx, c.img) {
+		c.warn(ledgersNeed+".",
+			"These queues would be declared, but their messages are not copied: %s.", firstNames(c.queues))
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ func queuesOf(img *meta.Image) map[string]*meta.Topic {
 	return queues
 }
 
-// compareQueues reports the queues that the source has deleted, or has declared with other arguments. It deletes none,
-// because clients can publish to a queue in either cluster (rule M13).
+// compareQueues reports the queues without a link that the source has deleted, or has declared with other arguments. It
+// deletes none, because clients can publish to a queue in either cluster (rule M13).
 func (w *worker) compareQueues(ctx context.Context, r *round) error {
 	img := w.node.Image()
 	m := w.mirror(img)
@@ -33,7 +33,9 @@ func (w *worker) compareQueues(ctx context.Context, r *round) error {
 		return nil
 	}
 	queues := queuesOf(img)
-	maps.DeleteFunc(queues, func(_ string, t *meta.Topic) bool { return !r.config.CopiesTopic(t.Name) })
+	maps.DeleteFunc(queues, func(_ string, t *meta.Topic) bool {
+		return !r.config.CopiesTopic(t.Name) || r.isLinked(t, w.name)
+	})
 	if err := w.readDeclarations(ctx, r, queues); err != nil {
 		return err
 	}

@@ -196,6 +196,7 @@ func (w *worker) copyMetadata(ctx context.Context, r *round, m *meta.Mirror) err
 		return cmp.Or(err, w.copyACLs(ctx, r), w.createTopics(ctx, r))
 	}
 	// A queue needs its virtual host, and a binding needs its queue. This round may be the last before a promotion.
+	err = cmp.Or(err, w.replaceQueues(ctx, r))
 	err = cmp.Or(err, w.copyDefinitions(ctx, r), w.copyACLs(ctx, r), w.createTopics(ctx, r), w.copyDefinitions(ctx, r))
 	r.leftOut = slices.Concat(r.leftOut, w.definitions.leftOut, exemptionGaps(w.node.Config(), &w.definitions.source))
 	return err

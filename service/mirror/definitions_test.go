@@ -66,7 +66,7 @@ func TestRuleM13DefinitionsOfBalsaSource(t *testing.T) {
 	src.manage(http.MethodPut, object{"pattern": "jobs", "definition": object{"max-length": 3}}, "policies", "shop", "short")
 	src.produce("shop.log", "a")
 	ownTags := b.field("tags", "users", "admin")
-	b.create(src.address, 1) // the stream is mirrored, and the queue is only declared
+	b.create(src.address, 2)
 	m := b.awaitRound()
 	if m.Error != "" || !leavesOut(m, "definition", "admin") || leavesOut(m, "topic", "") {
 		t.Errorf("%+v", *m)
@@ -93,7 +93,7 @@ func TestRuleM13DefinitionsOfBalsaSource(t *testing.T) {
 		{b.field("name", "users", "admin"), "admin"},
 		{b.field("name", "users", "alice"), "missing"},
 		{b.field("name", "exchanges", "shop", "events"), "missing"},
-		{b.field("name", "queues", "shop", "jobs"), "jobs"},
+		{b.field("name", "queues", "shop", "jobs"), "missing"},
 		{fmt.Sprint(b.quotas()), "[2000]"},
 	} {
 		testkit.Must(t, equal(c[0], c[1]))

@@ -44,7 +44,7 @@ func (s *Service) reset(ctx context.Context, a *action) error {
 	for t := range s.node.Image().Topics() {
 		linked := r.isLinked(t, m.Name)
 		switch {
-		case !patterns.Match(t.Name), t.Internal, t.HasLedger(), !linked && !r.selects(t.Name):
+		case !patterns.Match(t.Name), t.Internal, t.Temporary(), !linked && !r.selects(t.Name):
 			continue
 		case linked && t.Mirror.Phase != meta.MirrorCopying:
 			return fmt.Errorf("topic %s is promoted or about to be, so it is not reset; `balsa mirror cancel %s` takes "+
@@ -183,7 +183,7 @@ func (s *Service) discard(ctx context.Context, a *action, topics []*meta.Topic, 
 			}
 		} else if !t.Mirrored() || v.err != nil || v.latest == nil || v.latest.copies[t.ID] == nil {
 			destroys("records of topic %s that the source may lack", t.Name)
-		} else if earlier, _ := progress.compareStarts(t, v.latest.copies[t.ID].starts); earlier {
+		} else if earlier, _ := progress.compareStarts(t, v.latest.copies[t.ID].starts); earlier && !t.HasLedger() {
 			destroys("older records of topic %s that the source no longer has", t.Name)
 		}
 	}

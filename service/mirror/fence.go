@@ -69,11 +69,15 @@ func (s *Service) fenceHere(ctx context.Context, req api.MirrorReversal) (name s
 	return name, s.closeTopics(ctx, name, req)
 }
 
-// queuesToClose returns the keys of the queues that have failed over. A temporary queue has its consumers here.
+// queuesToClose returns the keys of the queues that have failed over without their messages, so that consumers may still
+// empty them. A temporary queue has its consumers here.
 func queuesToClose(img *meta.Image, req api.MirrorReversal) (keys []string) {
-	standby := config.ResolveMirror(req.Defaults)
+	standby, linked := config.ResolveMirror(req.Defaults), map[meta.TopicID]bool{}
+	for _, topic := range req.Topics {
+		linked[meta.TopicIDOf(topic.ID)] = true
+	}
 	for t := range img.Queues() {
-		if t.HasLedger() && !t.Temporary() && standby.CopiesTopic(t.Name) {
+		if t.HasLedger() && !t.Temporary() && standby.CopiesTopic(t.Name) && !linked[t.ID] {
 			keys = append(keys, closedQueue+string(t.ID[:]))
 		}
 	}
@@ -101,10 +105,10 @@ func awaitsReversal(img *meta.Image, m *meta.Mirror) bool {
 // isFenced reports whether the other cluster has failed over, and no reversal has followed.
 func isFenced(m *meta.Mirror) bool { return m.Phase.Copies() && owns(m, closedQueue) }
 
-// checkQueues refuses a new mirror of a source with queues, unless the operator accepts that a failover starts with
-// empty ones. A source that does not list its queues is reported by the rounds.
-func checkQueues(ctx context.Context, src *source, m api.NewMirror) error {
-	if m.WithoutMessages || !src.balsa {
+// checkQueues refuses a new mirror that cannot copy the messages of its source's queues, unless the operator accepts that
+// a failover starts with empty ones. A source that does not list its queues is reported by the rounds.
+func checkQueues(ctx context.Context, src *source, img *meta.Image, m api.NewMirror) error {
+	if m.WithoutMessages || !src.balsa || src.hasLedgers(ctx, img) {
 		return nil
 	}
 	var names []string
@@ -117,5 +121,10 @@ func checkQueues(ctx context.Context, src *source, m api.NewMirror) error {
 	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w, so after a failover these are empty: %s", api.ErrMessagesNotCopied, firstNames(names))
+	return fmt.Errorf("%w, so after a failover these are empty: %s. %s",
+		api.ErrMessagesNotCopied, firstNames(names), ledgersNeed)
 }
+
+// ledgersNeed says what the copy of messages needs.
+const ledgersNeed = "Messages are copied between upgraded clusters, without --into-vhost or --from-vhost, if the " +
+	"source's user has ALTER on the cluster"

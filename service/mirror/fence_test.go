@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/balsa-broker/balsa/cluster/api"
-	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -48,11 +47,11 @@ func TestTrialFailoverLeavesTheSourceOpen(t *testing.T) {
 	first.reads("orders", "0:still here")
 }
 
-// declareJobs creates a durable queue with one message.
+// declareJobs creates a durable queue with two messages.
 func (b *broker) declareJobs() {
 	b.t.Helper()
 	b.manage(http.MethodPut, object{"durable": true}, "queues", "/", "jobs")
-	b.produce("jobs", "before")
+	b.produce("jobs", "before", "before")
 }
 
 // publishJob sends a message to that queue as the clients of an exchange do.
@@ -87,6 +86,7 @@ func TestRuleM20QueuesAreClosedUntilTheSwitchBack(t *testing.T) {
 	first, second := startBroker(t), startBroker(t)
 	first.createTopic("orders", 1, nil)
 	first.declareJobs()
+	second.declareJobs() // it is no copy, so the messages stay where they are
 	second.create(first.address, 1)
 	first.failOverTo(second)
 	first.expectClosedJobs("after the failover", true)
@@ -99,6 +99,7 @@ func TestRuleM20QueuesAreClosedUntilTheSwitchBack(t *testing.T) {
 	first.awaitState(api.MirrorCopying)
 	first.awaitCopied(1)
 	first.expectClosedJobs("to the standby", true)
+	testkit.Must(t, equal(first.field("messages", "queues", "/", "jobs"), "1"))
 	first.do(api.MirrorReverse, forced)
 	first.awaitState(api.MirrorPromoted)
 	first.expectClosedJobs("after the switch back", false)
@@ -115,11 +116,7 @@ func TestRuleM20SourceWithOnlyQueuesIsClosed(t *testing.T) {
 	t.Parallel()
 	first, second := startBroker(t), startBroker(t)
 	first.declareJobs()
-	_, err := second.api.CreateMirror(t.Context(), api.NewMirror{
-		Name: name, Settings: map[string]string{config.MirrorBootstrap: first.address},
-	})
-	failsWith(t, err, "these are empty: jobs")
-
+	second.declareJobs()
 	second.create(first.address, 0)
 	first.failOverTo(second)
 	first.expectClosedJobs("after the failover", true)

@@ -36,7 +36,7 @@ func (r *round) givesUp(kind, name string) bool {
 // skipTopic takes a topic that cannot be read out of the round. It returns the cause if the round must fail instead.
 func (r *round) skipTopic(t *meta.Topic, mirror string, cause error) error {
 	switch {
-	case errors.Is(cause, errTopicDenied), r.givesUp(api.NoticeTopic, t.Name):
+	case errors.Is(cause, errTopicDenied), errors.Is(cause, errNoLedgers), r.givesUp(api.NoticeTopic, t.Name):
 		r.leaveOut(api.NoticeTopic, t.Name, fmt.Sprintf("%v. If the topic is no longer needed, exclude it and delete "+
 			"the copy, or keep the copy with `balsa mirror failover %s --topics %s`", cause, mirror, only(t.Name)))
 	case t.Mirror.Synced > 0:
@@ -82,18 +82,23 @@ func deadLetterQueues(img *meta.Image) map[string]bool {
 	return dead
 }
 
-// findMessages lists the queues of a Balsa source that are not empty. It must follow the reading of the groups, because
-// a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
+// findMessages lists the queues of a Balsa source that have no link and are not empty. It must follow the reading of the
+// groups, because a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
 func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) error {
-	if !w.source.balsa {
+	img, unlinked := w.node.Image(), false
+	for name, from := range r.source {
+		unlinked = unlinked || !(from.internal || w.temporary[from.id] || r.isLinked(img.Topic(name), w.name))
+	}
+	if !w.source.balsa || !unlinked {
 		return nil
 	}
+
 	queues := w.source.queues(ctx) // checkUnlistedQueues reports what is unknown
 	v, listed := w.snapshot(), map[string]bool{}
 	settled := v.listed(m, api.NoticeMessages) // after a reversal: those that it has reported
-	switched := r.watches && m.Gaps.Known && !settled[othersName] && reversedAsPlanned(w.node.Image(), m)
+	switched := r.watches && m.Gaps.Known && !settled[othersName] && reversedAsPlanned(img, m)
 	for _, q := range queues {
-		if q.Type == "stream" || q.State != "running" || q.Total == nil {
+		if q.Type == "stream" || q.State != "running" || q.Total == nil || r.isLinked(img.Topic(q.Topic), w.name) {
 			continue
 		}
 		listed[q.Topic] = true
@@ -108,6 +113,9 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 		case switched && !settled[q.Topic] && !r.config.Accepts(api.NoticeMessages+":"+q.Topic):
 			r.leaveOut(api.NoticeLateMessages, q.Topic,
 				fmt.Sprintf("queue %.200q has received messages in the standby. Move its publishers, and drain it", q.Name))
+		case r.ledgers != nil && r.selects(q.Topic) && img.Topic(q.Topic) != nil:
+			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, and this cluster has its own "+
+				"queue of that name. Replace it with `balsa mirror reset %s --topics %s --force`", q.Name, w.name, only(q.Topic)))
 		default:
 			r.leaveOut(api.NoticeMessages, q.Topic,
 				fmt.Sprintf("queue %.200q has messages, which stay in the source and can be consumed there", q.Name))
@@ -146,7 +154,7 @@ func (w *worker) checkUnlistedQueues(ctx context.Context, r *round, listed map[s
 	img := w.node.Image()
 	var names []string
 	for name := range r.source {
-		if t := img.Topic(name); t != nil && t.HasLedger() && !listed[name] && r.selects(name) {
+		if t := img.Topic(name); t != nil && t.HasLedger() && !listed[name] && r.selects(name) && !r.isLinked(t, w.name) {
 			names = append(names, name)
 		}
 	}

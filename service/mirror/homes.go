@@ -17,6 +17,7 @@ import (
 // homes is what a round knows about the cluster in which each ACL and definition is maintained (rule M15).
 type homes struct {
 	reversed bool // the mirror has replaced one in the other direction
+	standby  bool // it was reversed, or all topics of this cluster are copies
 
 	opposite     []api.Mirror    // the source's mirrors of this cluster
 	echoes       map[string]bool // the keys that those mirrors own
@@ -116,7 +117,8 @@ func (w *worker) settleOwnership(ctx context.Context, r *round, m *meta.Mirror) 
 	for t := range img.Topics() {
 		onlyCopies = onlyCopies && (t.Internal || t.Mirrored() || (t.HasLedger() && r.selects(t.Name)))
 	}
-	if m = w.mirror(img); m == nil || !(onlyCopies || h.reversed) {
+	h.standby = onlyCopies || h.reversed
+	if m = w.mirror(img); m == nil || !h.standby {
 		return nil
 	}
 

@@ -165,6 +165,10 @@ func TestQueuesArriveWithTheirBindingsOrAreNamed(t *testing.T) {
 	src.createTopic("orders", 1, nil)
 	declare("jobs", 1)
 	declare("obsolete", 1)
+	b.createTopic("own", 1, nil) // it is no mere standby, so it keeps its own queues
+	for _, queue := range []string{"jobs", "obsolete"} {
+		b.declare(queue, object{"x-max-length": 1})
+	}
 	b.create(src.address, 1)
 	src.manage(http.MethodDelete, nil, "queues", "/", "jobs")
 	src.manage(http.MethodDelete, nil, "queues", "/", "obsolete")

@@ -103,7 +103,27 @@ func endOf(ends []int64, partition int32) int64 {
 var methodProgress = method[string, []progress]("progress")
 
 func (s *Service) localProgress(_ context.Context, mirror string) ([]progress, error) {
-	return s.fetcher.Status(mirror), nil
+	img, list := s.node.Image(), s.fetcher.Status(mirror)
+	for i := range list {
+		at := &list[i]
+		key := meta.PartitionKey{Topic: meta.TopicIDOf(at.Topic), Partition: at.Partition}
+		t := img.TopicByID(key.Topic)
+		if t == nil || !t.HasLedger() || !t.Mirrored() {
+			continue
+		}
+
+		// A queue also reports its ledger.
+		l := s.o.Queues.LeadershipOf(key)
+		if l == nil {
+			at.Generation = 0 // the report does not count
+			continue
+		}
+		at.Ledger = uint64(l.Copied())
+		if hasStranded(t) {
+			at.Stranded = l.Stranded(endOf(t.Mirror.Ends, at.Partition))
+		}
+	}
+	return list, nil
 }
 
 // gather asks all brokers for the progress of a mirror's partitions.

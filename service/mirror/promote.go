@@ -50,6 +50,7 @@ func (w *worker) decidePromotion(ctx context.Context, r *round, progress progres
 		return r.closing, nil
 	}
 	obstacles := r.obstacles(m, topics, progress, w.s.o.Quiet)
+	obstacles = append(obstacles, r.ledgerObstacles(m, topics, w.snapshot().stale)...)
 	lacks := w.checkGaps(img, m, topics)
 	if lacks != nil {
 		obstacles = append(obstacles, sentence(lacks))

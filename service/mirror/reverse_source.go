@@ -225,12 +225,12 @@ func (s *Service) followPromoted(
 			stopped := t.Mirror.Stopped
 			if t.Mirror.Phase == meta.MirrorClosed {
 				stopped = divergence(t, ends[t.ID], progress)
-				if older, _ := progress.compareStarts(t, starts[t.Name]); older && stopped != "" {
+				if older, _ := progress.compareStarts(t, starts[t.Name]); older && stopped != "" && !t.HasLedger() {
 					stopped += ". It also lacks the oldest records"
 				}
 				floors := slices.Clone(ends[t.ID]) // rule M17
 				for p, start := range starts[t.Name] {
-					if p < len(floors) && start >= 0 {
+					if p < len(floors) && start >= 0 && !t.HasLedger() { // a rescue needs the ends
 						floors[p] = min(floors[p], start)
 					}
 				}
@@ -275,6 +275,10 @@ func divergence(t *meta.Topic, copied []int64, progress progressMap) string {
 	ranges := progress.beyond(t, copied)
 	if len(ranges) == 0 {
 		return ""
+	}
+	if t.HasLedger() {
+		return fmt.Sprintf("the other cluster lacks messages of %s; `balsa mirror rescue %s` moves those that were not "+
+			"consumed", someNames("partition", ranges), t.Mirror.Name)
 	}
 	return fmt.Sprintf("the other cluster lacks records of %s; save them before the topic is reset",
 		someNames("partition", ranges))

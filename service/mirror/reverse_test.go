@@ -13,7 +13,10 @@ func TestWhatOnlyTheFormerPrimaryHasStaysListed(t *testing.T) {
 	t.Parallel()
 	first, second := startBroker(t), startBroker(t)
 	first.createTopic("orders", 1, nil)
-	first.manage(http.MethodPut, object{"durable": true}, "queues", "/", "jobs")
+	for _, b := range []*broker{first, second} { // a queue that keeps settled messages is never replaced by a copy
+		b.declare("jobs", nil)
+		b.set("jobs", "retention.ms", new("60000"))
+	}
 	second.create(first.address, 1)
 	second.do(api.MirrorFailover, all)
 	second.awaitRound()

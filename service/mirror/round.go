@@ -25,6 +25,7 @@ const (
 // time, and the groups' offsets are committed. A round is immutable after worker.read has returned it.
 type round struct {
 	began  time.Time
+	read   time.Time // when the reading ended
 	config *config.Mirror
 	whole  bool // everything was read, so the round can be finished
 	// promotesAll is set if the whole mirror was being promoted when the round began.
@@ -39,6 +40,11 @@ type round struct {
 	balsa       bool     // the source is a Balsa cluster
 	watches     bool     // the mirror was promoted when the round began
 	exposes     bool     // this cluster's security is weaker than the source's, without the operator's consent
+
+	// ledgers has the state of the source's queues by their IDs there. It is nil if the source has none to offer.
+	ledgers map[meta.TopicID][]*api.MirrorLedger
+	unasked map[string]bool       // the queues that were no copies when the ledgers were read
+	deleted map[meta.TopicID]bool // the copies of queues that the source has deleted
 
 	acls          aclSet          // the source's, if they are copied
 	sourceMirrors map[string]bool // the source's mirrors, as far as the settings that were read name them
@@ -58,7 +64,7 @@ func newRound(settings *config.Mirror, previous *round) *round {
 	r := &round{
 		began: time.Now(), config: settings, copies: map[meta.TopicID]*copyRead{}, groupTopics: map[string][]string{},
 		postponed: map[string]bool{}, outages: map[string]time.Time{}, sourceMirrors: map[string]bool{},
-		homes: homes{echoes: map[string]bool{}},
+		homes: homes{echoes: map[string]bool{}}, deleted: map[meta.TopicID]bool{},
 	}
 	if previous != nil {
 		r.earlierOutages = previous.outages
@@ -104,6 +110,9 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 	if err != nil {
 		return nil, err
 	}
+	if err := w.readLedgers(ctx, r, m); err != nil {
+		return nil, w.source.explain(err)
+	}
 	if r.source, err = w.source.topics(ctx); err != nil {
 		return nil, w.source.explain(err)
 	}
@@ -130,7 +139,7 @@ func (w *worker) read(ctx context.Context, m *meta.Mirror, settings *config.Mirr
 		errs = append(errs, w.findNewTopics(ctx, r, m))
 	}
 	err = cmp.Or(errs...)
-	r.whole = err == nil
+	r.whole, r.read = err == nil, time.Now()
 	w.publish(func(v *view) { v.latest = r })
 	unrecorded := w.recordGaps(ctx, nil)
 	if err != nil {
@@ -165,11 +174,16 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 	for id, c := range r.copies {
 		t, memory := img.TopicByID(id), w.topics[id]
 		c.starts, c.ends, c.before = starts[t.Name], ends[t.Name], memory.ends
+		var cause error
 		if p := max(slices.Index(c.starts, -1), slices.Index(c.ends, -1)); p >= 0 {
+			cause = fmt.Errorf("the source does not report the end of partition %d", p)
+		} else if w.followsLedger(t) && !r.watches {
+			cause = r.checkLedger(t)
+		}
+		if cause != nil {
 			c.still = now
-			cause := fmt.Errorf("the source does not report the end of partition %d", p)
 			if t.Mirrored() && (errors.Is(err, errWrongCluster) || r.skipTopic(t, w.name, cause) != nil) {
-				needed = true
+				needed, err = true, cmp.Or(err, cause)
 			}
 			continue
 		}
@@ -177,7 +191,9 @@ func (w *worker) readEnds(ctx context.Context, r *round) error {
 			memory.ends, memory.still = c.ends, now
 		}
 		c.still = memory.still
-		r.compareStarts(t, c.starts, here)
+		if !t.HasLedger() { // each cluster deletes the settled messages of a queue by itself
+			r.compareStarts(t, c.starts, here)
+		}
 	}
 	if !needed { // a topic that is only watched does not hold up the round
 		return nil
@@ -211,6 +227,9 @@ func (w *worker) settle(ctx context.Context, latest *round, progress progressMap
 			if time.Since(r.began) > delayedAfter || latest.promotes() {
 				waiting = append(waiting, "Group offsets are not copied until "+lacking+".")
 			}
+			break
+		}
+		if len(r.ledgers) > 0 && r.awaitsLaggards(r.laggards(w.node.Image(), w.name, progress)) {
 			break
 		}
 		w.pending = nil // if it cannot be finished, a later round takes its place
@@ -312,13 +331,26 @@ func lacks(at *progress, topic string, partition int32, end int64) string {
 	return ""
 }
 
-// finish commits the offsets of a round whose records have arrived, and records that in the metadata.
+// finish commits the offsets and ledgers of a round whose records have arrived, and records that in the metadata.
 func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID]int32, progress progressMap) error {
 	outcomes, err := w.commitGroups(ctx, r, included, progress)
 	if err != nil {
 		return err
 	}
 	w.publish(func(v *view) { v.groups, v.progress = outcomes, progress })
+
+	// A queue leaves its first copy, and counts as complete, only with the ledger of this round.
+	stale, err := w.copyLedgers(ctx, r, progress)
+	if err != nil {
+		return err
+	}
+	current := true
+	for id := range stale {
+		if t := w.node.Image().TopicByID(id); t == nil || t.Mirror.Synced > 0 {
+			current = false
+		}
+		delete(included, id)
+	}
 	if err := w.recordGaps(ctx, included); err != nil { // before the time of completeness, which the list qualifies
 		return err
 	}
@@ -335,7 +367,7 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 	}
 	err = w.update(ctx, func(img *meta.Image, m *meta.Mirror, c *meta.UpdateMirror) error {
 		complete = complete || (len(skipped) == 0 && m.Phase.Copies()) // there is nothing to copy
-		complete = complete && r.isComplete()
+		complete = complete && current && r.isComplete()
 		for id, n := range included {
 			if t := img.TopicByID(id); t != nil && t.Mirrored() && n > t.Mirror.Synced {
 				relink(c, t, func(link *meta.TopicMirror) { link.Synced = n })
@@ -354,7 +386,7 @@ func (w *worker) finish(ctx context.Context, r *round, included map[meta.TopicID
 		return err
 	}
 	w.publish(func(v *view) {
-		v.skipped = skipped
+		v.skipped, v.stale = skipped, stale
 		if complete {
 			v.completeAt = r.began
 		}

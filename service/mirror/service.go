@@ -1,7 +1,7 @@
 // Package mirror copies another cluster, the source, into this one. The leaders of partitions copy the records
 // (package fetcher). This package is the rest: the connection to the source, the rounds in which the controller's
-// leader copies topics, settings, ACLs and group offsets, and the operations on mirrors.
-// See docs/design/mirror.md.
+// leader copies topics, settings, ACLs, group offsets and the ledgers of queues, and the operations on
+// mirrors. See docs/design/mirror.md.
 package mirror
 
 import (
@@ -22,6 +22,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
+	"github.com/balsa-broker/balsa/service/queue"
 )
 
 // leadershipPoll is how often a broker with mirrors checks whether it has become the controller's leader.
@@ -31,6 +32,7 @@ const leadershipPoll = 250 * time.Millisecond
 type Options struct {
 	Node   *cluster.Node
 	Groups *group.Coordinator
+	Queues *queue.Service
 	Logger *slog.Logger // defaults to slog.Default()
 	// Dial opens the connections to sources. If it is nil, they use the operating system's network.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -51,6 +53,7 @@ type Service struct {
 	closing atomic.Int32
 	// switching is held while a reversal has closed the source, but is not in this cluster's metadata yet.
 	switching sync.Mutex
+	rescuing  sync.Mutex // held during a rescue, because two would both move the same messages
 
 	mu      sync.Mutex         // guards workers
 	workers map[string]*worker // by mirror; empty unless this broker is the controller's leader
@@ -180,6 +183,9 @@ func (s *Service) serveCalls() {
 		methodCommit.Handler(s.commitLocal),
 		methodCopied.Handler(s.localCopied),
 		methodReaders.Handler(s.localReaders),
+		methodLedgers.Handler(s.localLedgers),
+		methodFollow.Handler(s.followLocal),
+		methodStranded.Handler(s.localStranded),
 		methodFile.Handler(s.checkLocalFile),
 		methodList.Handler(s.list),
 		methodStatus.Handler(s.status),

@@ -52,9 +52,6 @@ func copySettings(
 			overrides[name] = value
 			continue
 		}
-		if name == config.RestoreHold && hasSetting(source, meta.QueueConfig) { // its messages are not copied
-			continue
-		}
 		tiers := m.Tiering && (name == config.RemoteStorageEnable || strings.HasPrefix(name, "local.retention."))
 		if !m.CopiesProperty(name) && !(tiers && isTiered(source)) {
 			continue

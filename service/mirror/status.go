@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
 const (
@@ -245,6 +247,9 @@ func describePartition(t *meta.Topic, id int32, state string, at *progress, read
 	p.Reason = t.Mirror.Stopped
 	if at != nil {
 		p.Reason, p.Error, p.SourceEnd = cmp.Or(p.Reason, at.Stopped), at.Error, max(p.SourceEnd, at.SourceEnd)
+	}
+	if at != nil && at.Stranded > 0 {
+		p.Reason += fmt.Sprintf(" (%s only here)", humanize.Plural(at.Stranded, "message"))
 	}
 	if p.Reason != "" {
 		p.State = api.MirrorStopped

@@ -145,11 +145,13 @@ func TestCopiesAreTieredOnRequest(t *testing.T) {
 func TestReversalNamesTheMessagesThatStay(t *testing.T) {
 	t.Parallel()
 	first, second := startPair(t)
+	second.createTopic("own", 1, nil) // it is no mere standby, so it keeps its own queues
 	for queue, arguments := range map[string]object{
 		"dead": {}, "bound": {}, "mails": {"x-dead-letter-exchange": "amq.fanout"},
 		"jobs": {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"},
 	} {
-		first.manage(http.MethodPut, object{"durable": true, "arguments": arguments}, "queues", "/", queue)
+		second.declare(queue, arguments)
+		first.declare(queue, arguments)
 	}
 	first.manage(http.MethodPost, object{}, "bindings", "/", "e", "amq.fanout", "q", "bound")
 	first.produce("dead", "before")

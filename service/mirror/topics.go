@@ -41,6 +41,7 @@ type topicMemory struct {
 	leftOut      []api.MirrorNotice
 	ends         []int64
 	still        time.Time // when ends was first read
+	digests      []uint64  // of the images that the partitions of a queue have, as far as that is known
 }
 
 // selects reports whether a mirror should have a copy of a topic of the source.
@@ -49,7 +50,7 @@ func (r *round) selects(name string) bool {
 	return t != nil && !t.internal && r.config.CopiesTopic(name)
 }
 
-// createTopics creates the copies of the source's new topics. A queue is created empty, and is not linked.
+// createTopics creates the copies of the source's new topics. A queue is not linked if its ledger cannot be read.
 func (w *worker) createTopics(ctx context.Context, r *round) error {
 	img := w.node.Image()
 	r.noteOmittedSchemas(img, w.source.names.qualify(w.node.Config().SchemaTopic()))
@@ -119,7 +120,9 @@ func (w *worker) create(ctx context.Context, r *round, names []string) error {
 		case refusal != "":
 			r.leaveOut("topic", name, refusal)
 			continue
-		case queue == nil || queue.Stream:
+		case queue != nil && !queue.Stream && r.ledgers == nil:
+			delete(spec.Configs, config.RestoreHold) // it has no messages to protect
+		default:
 			spec.Origin = &meta.MirrorOrigin{Mirror: w.name, SourceID: r.source[name].id, At: time.Now().UnixMilli()}
 			kept[name].applyTo(&spec, w.node.Image())
 		}
@@ -167,6 +170,8 @@ func (w *worker) followTopics(ctx context.Context, r *round) error {
 				r.copies[t.ID] = &copyRead{}
 			}
 		case link.Stopped != "" && !strings.HasPrefix(link.Stopped, sourceChanged):
+		case t.HasLedger() && r.isDeleted(t):
+			r.deleted[t.ID] = true
 		case from != nil && !same && from.id != (meta.TopicID{}): // rule M3
 			stops[t.ID] = sourceChanged + "was deleted and created again"
 		case link.Stopped != "":

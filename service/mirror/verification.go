@@ -33,7 +33,7 @@ func (s *Service) Verification(
 	var partitions []verify.Partition
 	progress := s.gather(ctx, name)
 	for t := range img.MirrorTopics(name) {
-		if topics != "" && !patterns.Match(t.Name) {
+		if (topics != "" && !patterns.Match(t.Name)) || t.HasLedger() { // the logs of a queue differ in settled messages
 			continue
 		}
 		switch t.Mirror.Phase {

@@ -52,6 +52,8 @@ type worker struct {
 	declarations map[meta.TopicID]string // of the source's topics that are queues here; "" for an ordinary topic
 	hurried      time.Time               // when the worker started or last created a topic or partition
 	blocked      time.Time               // since when a reversal has had an obstacle that waiting does not remove, or zero
+	// refusedReplacing says when replaceQueues has found a queue in use.
+	refusedReplacing map[meta.TopicID]time.Time
 
 	mu   sync.Mutex // guards view
 	view view
@@ -66,6 +68,7 @@ type view struct {
 	groups     map[string]groupOutcome // from the last finished round
 	completeAt time.Time
 	skipped    map[meta.TopicID]bool // the topics that the last finished round left out, at least in part
+	stale      map[meta.TopicID]bool // the queues among them that lack its ledger
 	waiting    []string
 	samples    []sample
 	attempted  time.Time // when the last round began that has published its findings or has failed
@@ -78,6 +81,7 @@ func (s *Service) startWorker(ctx context.Context, m *meta.Mirror) *worker {
 	w := &worker{
 		s: s, node: s.node, log: s.log.With("mirror", m.Name), name: m.Name, created: m.CreatedAt, cancel: cancel,
 		wake: make(chan struct{}, 1), topics: map[meta.TopicID]*topicMemory{}, hurried: time.Now(),
+		refusedReplacing: map[meta.TopicID]time.Time{},
 	}
 	s.tasks.Go(func() { w.runRounds(ctx) })
 	s.tasks.Go(func() { w.recordPromotions(ctx) })

@@ -1,6 +1,6 @@
 package main
 
-// ofMirrors holds the patches that disable the rules in docs/design/mirror.md, in the order of the rules.
+// ofMirrors holds the patches that disable the rules in docs/design/mirror.md and mirror-queues.md, in their order.
 var ofMirrors = []removal{
 	{
 		mi + 1, "the log store checks the offset of a copied batch", "partition",
@@ -274,5 +274,35 @@ var ofMirrors = []removal{
 		mi + 21, "a mirror into a team copies no ACL that reaches beyond it", "service/mirror",
 		"if !translatable {", "if false && !translatable {",
 		"service/mirror", "TestRuleM21MirrorCreatesNothingOutsideItsTeam",
+	},
+	{
+		mi + 22, "a standby ignores the commands that change records", "service/queue/ledger",
+		"!(l.standby && d.c.ignoredByStandby())", "!(false && d.c.ignoredByStandby())",
+		"service/queue/ledger", "TestRuleM22StandbyHasExactlyTheLastImage",
+	},
+	{
+		mi + 22, "a planned switch waits for the last acknowledgements", "service/mirror",
+		"digests[p] = wanted.Digest // if", "continue // if",
+		"service/mirror", "TestPlannedSwitchMovesMessagesAndAcknowledgements",
+	},
+	{
+		mi + 23, "a removal waits for the arrival", "service/mirror",
+		"case at == nil, !led, held(t), wanted.Image == nil:", "case at == nil, !led, held == nil, wanted.Image == nil:",
+		"service/mirror", "TestRuleM23MessageStaysUntilItsDeadLetterHasArrived",
+	},
+	{
+		mi + 24, "only a confirmed leader offers its ledger", "service/mirror",
+		"if err == nil && leaderships[i].Active() {", "if _ = err; true {",
+		"integration/simulation", "TestRuleM24IsolatedLeaderOffersNoLedger",
+	},
+	{
+		mi + 25, "a failover marks the records as delivered", "service/queue/ledger",
+		"l.redeliveredBelow, l.admitBelow = l.end, l.end", "l.admitBelow = l.end",
+		"service/queue/ledger", "TestRuleM25FailoverMarksAndAdmitsAllRecords",
+	},
+	{
+		mi + 25, "a failover admits the records behind the image", "service/queue/ledger",
+		"l.redeliveredBelow, l.admitBelow = l.end, l.end", "l.redeliveredBelow = l.end",
+		"service/queue/ledger", "TestRuleM25FailoverMarksAndAdmitsAllRecords",
 	},
 }

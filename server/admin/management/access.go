@@ -77,6 +77,9 @@ var routePermissions = func() map[string]permissionFunc {
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
+		"PUT /api/queues/{vhost}/{name}/pause":    on(kmsg.ACLOperationAlterConfigs, "name"),
+		"DELETE /api/queues/{vhost}/{name}/pause": on(kmsg.ACLOperationAlterConfigs, "name"),
+
 		// The gateway also checks Write on each target queue.
 		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),
 		"GET /api/queues/{vhost}/{name}/find":     on(consume, "name"), "GET /api/queues/{vhost}/{name}/trace": on(consume, "name"),

@@ -144,6 +144,7 @@ func (l *queueList) declarationColumns() []column[queueRow] {
 			names := l.img.NoEffect(q.topic)
 			return valueIf(len(names) > 0, names)
 		}},
+		{name: "paused", value: func(q queueRow) any { return valueIf(q.topic.Paused(), true) }},
 		{name: "delivery_limit", value: func(q queueRow) any {
 			if !q.topic.HasLedger() {
 				return absent

@@ -195,6 +195,12 @@ func (a *handlers) purgeQueue(r *http.Request) (any, error) {
 	return removed(r, messages), err
 }
 
+// pauseQueue suspends the deliveries of a queue for PUT, and resumes them for DELETE.
+func (a *handlers) pauseQueue(r *http.Request) (any, error) {
+	vhost, name := pathValue(r, "vhost"), pathValue(r, "name")
+	return noBody, sessionOf(r.Context()).PauseQueue(r.Context(), vhost, name, r.Method == http.MethodPut)
+}
+
 // removed returns the response to a purge or deletion of a queue. RabbitMQ's response has no body. With Balsa's
 // parameter count=true, the response has the number of removed messages.
 func removed(r *http.Request, messages int64) any {

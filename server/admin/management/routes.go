@@ -35,6 +35,8 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"DELETE /api/queues/{vhost}/{name}":          a.deleteQueue,
 		"DELETE /api/queues/{vhost}/{name}/contents": a.purgeQueue,
 		"DELETE /api/queues/{vhost}/{name}/delayed":  a.cancelDelayed,
+		"PUT /api/queues/{vhost}/{name}/pause":       a.pauseQueue,
+		"DELETE /api/queues/{vhost}/{name}/pause":    a.pauseQueue,
 		"POST /api/queues/{vhost}/{name}/get":        a.getMessages,
 		"GET /api/queues/{vhost}/{name}/bindings":    a.bindingsOfQueue,
 

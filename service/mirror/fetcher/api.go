@@ -77,6 +77,12 @@ type Status struct {
 
 	Lost             *api.OffsetRange `json:"lost,omitempty"`              // rule M5
 	MissedTombstones bool             `json:"missed_tombstones,omitempty"` // rule M6
+
+	// For a queue: the offsets that were not copied, or a superset. The source had settled them.
+	Gaps []api.OffsetRange `json:"gaps,omitempty"`
+	// The mirror's service adds these.
+	Ledger   uint64 `json:"ledger,omitempty"`   // the digest of the image that the ledger has
+	Stranded int64  `json:"stranded,omitempty"` // the unsettled messages that only a former primary has
 }
 
 // IsStopped reports whether the copy is known to have stopped. The status may be nil.

@@ -27,6 +27,8 @@ const (
 	lateScanEvery = 30 * time.Second
 	// retryWriteAfter is the shortest pause after a partition has rejected a write.
 	retryWriteAfter = scanEvery / 2
+	// finishTime is how long a reversal waits for the consumers of a queue to acknowledge the messages that they have.
+	finishTime = 5 * time.Second
 )
 
 // Fetcher makes the logs of the partitions that this broker leads follow their links: it closes them, copies records
@@ -61,6 +63,7 @@ type part struct {
 	local *partition.Partition
 	log   *slog.Logger
 	seen  uint64 // the last scan that found the part
+	found time.Time
 
 	stream  *stream // nil while nothing is fetched
 	writing bool    // a goroutine writes to the partition
@@ -71,6 +74,8 @@ type part struct {
 	current   bool
 	sourceEnd int64
 	caughtUp  time.Time // when this leader last saw that the source had no records above the committed ones
+
+	gaps gapList // of a queue; empty before its first stream
 }
 
 // New starts a Fetcher without mirrors.
@@ -191,12 +196,19 @@ func (f *Fetcher) settle(t *meta.Topic, key meta.PartitionKey) {
 	switch {
 	case t.Mirror.Phase.Opens():
 		if s.Closed && s.Generation <= generation {
-			f.change(f.partFor(t, key, local), local.Mirror().Promote)
+			promote := local.Mirror().PromoteComplete
+			if t.MirrorLink().FailedOver {
+				promote = local.Mirror().Promote
+			}
+			f.change(f.partFor(t, key, local), promote)
 		}
 	// An empty partition may have been closed by an earlier link.
 	case t.Mirror.Phase == meta.MirrorClosed, s.Closed && s.End == 0 && s.Generation < generation:
-		if s.Generation < generation {
-			f.change(f.partFor(t, key, local), func(ctx context.Context, generation uint64) error {
+		if s.Generation >= generation {
+			break
+		}
+		if pt := f.partFor(t, key, local); !pt.finishing() {
+			f.change(pt, func(ctx context.Context, generation uint64) error {
 				return local.Mirror().Adopt(ctx, generation, time.UnixMilli(t.Mirror.Since))
 			})
 		}
@@ -206,6 +218,12 @@ func (f *Fetcher) settle(t *meta.Topic, key meta.PartitionKey) {
 			src.startStream(pt)
 		}
 	}
+}
+
+// finishing reports whether a queue must stay open a little longer for its consumers.
+func (pt *part) finishing() bool {
+	queue, ok := pt.local.Machine().(interface{ Finishing() bool })
+	return ok && time.Since(pt.found) < finishTime && queue.Finishing()
 }
 
 // inProgress reports whether the partition needs no new work now. It ends a stream that must not continue. The argument
@@ -249,7 +267,7 @@ func (f *Fetcher) partFor(t *meta.Topic, key meta.PartitionKey, local *partition
 	pt := f.parts[key]
 	if pt == nil || pt.local != local || pt.link.Generation != t.Mirror.Generation {
 		log := f.log.With("mirror", t.Mirror.Name, "topic", t.Name, "partition", key.Partition)
-		pt = &part{key: key, local: local, log: log, sourceEnd: -1}
+		pt = &part{key: key, local: local, log: log, sourceEnd: -1, found: time.Now()}
 		f.parts[key] = pt
 	}
 	pt.topic, pt.link, pt.seen = t, t.MirrorLink(), f.scans
@@ -334,6 +352,7 @@ func (f *Fetcher) status(t *meta.Topic, p int32) (Status, bool) {
 		if pt.stopped {
 			out.Stopped, out.Error = pt.problem, ""
 		}
+		out.Gaps = slices.Clone(pt.gaps)
 	}
 	f.mu.Unlock()
 	open := !local.Mirror().Mirrored()
@@ -343,7 +362,9 @@ func (f *Fetcher) status(t *meta.Topic, p int32) (Status, bool) {
 	if linked {
 		out.Open, out.MissedTombstones = s.Open, s.IncompleteFrom >= 0
 		out.PromotedAt, out.Aborted = s.PromotedAt, s.Aborted
-		if s.Lost.Total > 0 {
+		if t.HasLedger() {
+			out.Gaps = gapList(out.Gaps).covering(s.Lost)
+		} else if s.Lost.Total > 0 {
 			out.Lost = &api.OffsetRange{From: s.Lost.From, To: s.Lost.To}
 		}
 	}

@@ -36,6 +36,7 @@ type stream struct {
 	topic     string
 	sourceID  [16]byte
 	partition int32
+	isQueue   bool // the partition has a ledger, which decides what is deleted
 
 	// The following fields are guarded by Fetcher.mu.
 	lane        *lane
@@ -79,6 +80,10 @@ func (s *source) startStream(pt *part) {
 		topic: s.mirror.sourceName(pt.topic), sourceID: pt.topic.Mirror.SourceID, partition: pt.key.Partition,
 		start: status.Start, end: status.End, offset: status.End, epoch: status.SourceEpoch,
 		complete: status.Complete, incomplete: status.IncompleteFrom >= 0, lastRecords: time.Now(),
+		isQueue: pt.topic.HasLedger(),
+	}
+	if st.isQueue {
+		pt.gaps = pt.gaps.covering(status.Lost)
 	}
 	st.ctx, st.cancel = context.WithCancel(s.ctx)
 	pt.stream = st
@@ -160,6 +165,9 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 		st.retryAfter(a.code)
 		return
 	}
+	if st.isQueue && len(a.batches) == 1 && isWithheld(a.batches[0]) { // as if the purged messages were deleted
+		st.offset, a.batches = max(st.end, a.batches[0].NextOffset()), nil
+	}
 	if st.offset < st.end && !st.compare(a) {
 		return
 	}
@@ -212,7 +220,7 @@ func (st *stream) accept(a *answer, buf *buffer, sent time.Time) {
 
 // retains reports whether the copy keeps its records below the given log start of the source.
 func (st *stream) retains(start int64) bool {
-	return st.source.mirror.OwnRetention || st.part.topic.KeepsBelow(st.partition, start)
+	return !st.isQueue && (st.source.mirror.OwnRetention || st.part.topic.KeepsBelow(st.partition, start))
 }
 
 // wouldDiscardRetained reports whether rule M5 would delete records that the copy retains.
@@ -263,7 +271,10 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 			c.skipTo = min(c.skipTo, batches[0].BaseOffset())
 		}
 		// A first copy begins at the source's log start, and loses nothing by that.
-		c.lost = (st.end > 0 || st.partition < st.part.topic.Mirror.Synced) && c.skipTo > st.end
+		c.lost = (st.end > 0 || st.partition < st.part.topic.Mirror.Synced || st.isQueue) && c.skipTo > st.end
+		if c.lost && st.isQueue {
+			st.part.gaps = st.part.gaps.with(st.end, c.skipTo)
+		}
 		if c.lost {
 			st.epoch, st.last, hadRecords = -1, batchID{}, false
 		}
@@ -284,7 +295,7 @@ func (st *stream) continuation(a *answer) (c chunk, overlap record.Batch) {
 		st.checkTombstones(&c, compacted, hadRecords)
 	}
 	st.offset = max(st.offset, st.end)
-	if start := min(a.start, st.end); start > st.start && !(st.retains(a.start) && hadRecords) {
+	if start := min(a.start, st.end); start > st.start && !st.isQueue && !(st.retains(a.start) && hadRecords) {
 		c.start, st.start = start, start
 	}
 	return c, overlap

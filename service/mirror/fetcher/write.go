@@ -75,9 +75,11 @@ func (st *stream) write() {
 // continue.
 func (st *stream) submit(c *chunk) {
 	ctx, to, log := st.ctx, st.copier, st.part.log
-	if c.lost {
+	if c.lost && !st.isQueue {
 		log.Warn("The source of a mirror has deleted records before they were copied",
 			"from_offset", to.Next(), "to_offset", c.skipTo-1)
+	}
+	if c.lost {
 		to.NoteLost(ctx, c.skipTo)
 	}
 	to.Skip(ctx, c.skipTo)

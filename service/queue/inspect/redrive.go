@@ -81,6 +81,9 @@ func (s *Inspector) checkRedrive(o *Redrive) (*meta.Topic, error) {
 	if !t.HasLedger() {
 		return nil, refusal.Errorf(refusal.Invalid, "'%s' is a stream: its messages cannot be taken out", o.Queue)
 	}
+	if err := refusal.IfMirrored(t); err != nil && !o.DryRun {
+		return nil, err
+	}
 	if o.To != "" {
 		to := s.Node.Image().Queue(o.VHost, o.To)
 		if to == nil {

@@ -71,7 +71,7 @@ func (m *mover) reviveHalf(origin string, letter *moving, mayWrite func(string) 
 	}
 	topicID, _ := letter.message.TargetTopic()
 	img := m.s.Node.Image()
-	switch t := img.TopicByID(topicID); {
+	switch t := img.TopicOrCopy(topicID); {
 	case t == nil || img.Queue(m.o.VHost, topology.Name(t)) != t:
 		return api.LeftNoTopic
 	case !mayWrite(topology.Name(t)):

@@ -99,7 +99,8 @@ func (l *Leadership) admitAll() {
 
 // admitStep reads and admits the next messages. It returns the offset at which it began.
 func (l *Leadership) admitStep() (next int64, err error) {
-	limits := l.limits()
+	// A standby may have been promoted before it has logged its settings, or with options that are meant for a standby.
+	limits := l.syncSettings()
 	if limits == nil {
 		return 0, rpc.ErrNotLeader // the queue is being deleted
 	}
@@ -333,4 +334,16 @@ func (l *Leadership) awaitStable(offset int64) {
 		case <-l.ctx.Done():
 		}
 	}
+}
+
+// abortedAt is aborted for the batch with an offset. It returns true if the log has no such batch.
+func (l *Leadership) abortedAt(offset, end int64) (bool, error) {
+	b, err := l.messages.batch(l, offset, end)
+	if errors.Is(err, rpc.ErrNoMessage) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return l.aborted(b.data)
 }

@@ -57,8 +57,12 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 		if len(r.Rest) > 0 && r.Byte() == rpc.UnlessReady {
 			// The commit of the get that follows will confirm the leader.
 			l.expireNow(ctx)
-			l.View(func(state *ledger.Ledger) { st.Ready = state.Ready() })
+			assigns := true
+			l.View(func(state *ledger.Ledger) { st.Ready, assigns = state.Ready(), state.Assigns() })
 			if st.Ready > 0 {
+				if !assigns { // polling a paused queue must log nothing
+					st.Ready = 0
+				}
 				l.markUsed()
 				return st.Append(nil), nil
 			}
@@ -69,8 +73,15 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			l.expireNow(ctx)
 		}
 	case rpc.OpDemand:
-		l.View(func(state *ledger.Ledger) { st.Ready, st.Open = state.Ready(), state.HasIdleConsumer(0) })
+		l.View(func(state *ledger.Ledger) {
+			st.Ready, st.Open = state.Ready(), state.Assigns() && state.HasIdleConsumer(0)
+		})
 		return st.Append(nil), nil
+	case rpc.OpFollowPause:
+		l.forgetOptions()
+		if l.currentLimits(); !l.settingsLogged() && !l.asleepAndEmpty() {
+			err = rpc.ErrNotLeader
+		}
 	case rpc.OpPurge:
 		st.Removed, err = l.purge(ctx)
 	case rpc.OpClose, rpc.OpReopen:
@@ -158,6 +169,9 @@ func isGet(c ledger.Command) bool { return c.Once && c.Prefetch > 0 }
 func (l *Leadership) cancelDelayed(offset int64, id string) (removed int64, err error) {
 	l.AwaitAdmitted(l.ctx)
 	for {
+		if l.standby.Load() {
+			return removed, errStandby
+		}
 		commands, err := l.cancellations(offset, id)
 		if err != nil || len(commands) == 0 {
 			return removed, err

@@ -31,7 +31,7 @@ func (l *Leadership) markUsed() { l.maintenance.used.Store(int64(time.Since(l.be
 
 // autoDeleting reports whether an auto-delete queue has lost its last consumer. Clients must then treat it as deleted.
 func (l *Leadership) autoDeleting() (autoDeleting bool) {
-	if !l.autoDelete || l.s.Node.Image().TopicByID(l.key.Topic).OnHold() {
+	if !l.autoDelete || l.onHold() {
 		return false
 	}
 	l.View(func(state *ledger.Ledger) { autoDeleting = state.HadConsumer() && state.Consumers() == 0 })

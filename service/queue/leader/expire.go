@@ -61,7 +61,7 @@ func (l *Leadership) expired(d *ledger.Delivery, m *stored) bool {
 func (l *Leadership) expireNow(ctx context.Context) {
 	limits, ready := l.currentLimits(), int64(0)
 	l.View(func(state *ledger.Ledger) { ready = state.Ready() })
-	if limits != nil && ready > 0 {
+	if limits != nil && ready > 0 && !l.standby.Load() {
 		l.enforceMaxLength(limits)
 		l.expire(ctx, limits)
 	}
@@ -120,7 +120,7 @@ func (l *Leadership) findExpired(
 	var end int64
 	needsAdmission := false
 	l.View(func(state *ledger.Ledger) {
-		end, needsAdmission = state.End(), state.Setting(ledger.NeedsAdmission) != 0
+		end, needsAdmission = state.End(), state.Admits()
 		oldest = state.OldestReady(deliverAtOnce, knownBelow(state))
 	})
 	if len(oldest) > 0 {

@@ -10,6 +10,12 @@ import (
 
 // This file protects the messages of a restored queue while its clients are away. See config.RestoreHold.
 
+// onHold reports whether a restore or a mirror keeps the leader from acting on the queue by itself.
+func (l *Leadership) onHold() bool {
+	t := l.s.Node.Image().TopicByID(l.key.Topic)
+	return t.OnHold() || (t != nil && t.Mirrored()) || l.standby.Load()
+}
+
 // noticeProducers reports whether a queue on hold has stored a message since its restore, and records that time.
 func (l *Leadership) noticeProducers(limits *options.Queue) (back bool) {
 	t := &l.maintenance
@@ -63,8 +69,8 @@ func (s *Leaders) RestoredBacklog(key meta.PartitionKey, restored int64) (messag
 	return r.Ready + r.Held + r.Delayed + r.Behind + r.Dead, r.Consumers, leads
 }
 
-// followHolds makes the queues whose hold may have changed parse their options again, and all queues after a change of
-// the feature level. Only Maintain calls it.
+// followHolds makes the queues whose hold, mirror or pause may have changed parse their options again, and all queues
+// after a change of the feature level. Only Maintain calls it.
 func (s *Leaders) followHolds(img *meta.Image) {
 	before := s.visits.image
 	s.visits.image = img
@@ -84,7 +90,9 @@ func (s *Leaders) followHolds(img *meta.Image) {
 			continue
 		}
 		// A queue that is not loaded has no options to forget. Only a changed hold can make work due in it.
-		changed, find := change.Old.Hold() != t.Hold(), s.registered
+		old := change.Old
+		changed := old.Hold() != t.Hold() || (old != nil && (old.Mirrored() != t.Mirrored() || old.Paused() != t.Paused()))
+		find := s.registered
 		if changed {
 			find = s.LeadershipOf
 		}
@@ -95,8 +103,9 @@ func (s *Leaders) followHolds(img *meta.Image) {
 			}
 			// A queue may have been restored and resumed since the last call.
 			limits := l.maintenance.limits.Load()
-			resumed := limits != nil && limits.OnHold && !t.OnHold()
-			if resumed || changed {
+			outdated := limits != nil && limits.OnHold != (t.OnHold() || t.Mirrored())
+			outdated = outdated || (limits != nil && (limits.Ledger[ledger.Paused] != 0) != (t.Paused() || t.Mirrored()))
+			if outdated || changed {
 				s.Go(l.forgetOptions)
 			}
 		}

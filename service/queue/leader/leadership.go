@@ -32,6 +32,7 @@ type Leadership struct {
 	meter       meter
 
 	relocation relocation
+	lastImage  atomic.Pointer[knownImage]
 
 	appendMu iolock.Mutex // serializes appends to a queue with an exact limit; see fittingPrefix
 
@@ -79,6 +80,9 @@ func (l *Leadership) Context() context.Context { return l.ctx }
 // Remove removes the messages in the given offset ranges, except those that are assigned to a consumer. It returns the
 // number of removed messages.
 func (l *Leadership) Remove(ranges ...ledger.Range) (removed int64, err error) {
+	if l.standby.Load() {
+		return 0, errStandby
+	}
 	p := &proposal{alone: true, commands: []ledger.Command{{Kind: ledger.Remove, Reason: ledger.ReasonPurged, Ranges: ranges}}}
 	if err := l.propose(p); err != nil {
 		return 0, err

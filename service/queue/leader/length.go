@@ -29,7 +29,7 @@ func counted(state *ledger.Ledger) int64 { return admitted(state) + countedBelow
 
 // knownBelow returns the offset below which the ledger knows which records are ready.
 func knownBelow(state *ledger.Ledger) int64 {
-	if state.Setting(ledger.NeedsAdmission) != 0 {
+	if state.Admits() {
 		return state.Next()
 	}
 	return state.End()

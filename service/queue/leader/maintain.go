@@ -167,6 +167,10 @@ func (l *Leadership) maintainOnce() {
 	if l.log.Sleep().Asleep() {
 		defer l.finishAsleep()
 	}
+	if l.standby.Load() { // rule M22
+		l.forgetRecords()
+		return
+	}
 	l.admitIfNeeded() // the leadership may have begun before the broker started to serve
 	now, trusted := l.clock()
 	l.releaseDue(now, trusted)
@@ -201,6 +205,9 @@ func summarize(state *ledger.Ledger) ledgerSummary {
 
 // ledgerChanged schedules the work that a change of the ledger requires.
 func (l *Leadership) ledgerChanged(a ledgerSummary) {
+	if l.standby.Load() {
+		return
+	}
 	if a.unread > 0 {
 		l.startAdmitting()
 	}

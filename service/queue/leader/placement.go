@@ -9,7 +9,7 @@ import (
 // or is a forwarding queue.
 func (s *Leaders) namedTarget(m *message.Message) []router.Target {
 	id, _ := m.TargetTopic()
-	t := s.Node.Image().TopicByID(id)
+	t := s.Node.Image().TopicOrCopy(id)
 	if t == nil || t.Queue.Forwards() {
 		return nil
 	}

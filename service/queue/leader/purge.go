@@ -10,6 +10,9 @@ import (
 
 // purge removes all messages that no consumer holds, and returns their number.
 func (l *Leadership) purge(ctx context.Context) (removed int64, err error) {
+	if l.standby.Load() {
+		return 0, errStandby
+	}
 	p := &proposal{alone: true, commands: l.s.purgeCommands(math.MaxInt64)}
 	if err := l.propose(p); err != nil {
 		return 0, err

@@ -125,7 +125,7 @@ func (l *Leadership) relocate() {
 	x, settings := &l.relocation, l.log.Config()
 	now, trusted := l.clock()
 	if !trusted || settings.RetentionTime < 0 ||
-		l.s.Node.Image().TopicByID(l.key.Topic).OnHold() || // a copy would look like a new message
+		l.onHold() || // a copy would look like a new message
 		l.log.Summary().Size < relocateGain*max(settings.SegmentBytes, x.copied) {
 		return
 	}

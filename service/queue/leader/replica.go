@@ -35,12 +35,14 @@ type Replica struct {
 
 	replays bool // the replica only replays the log for a trace
 
-	mu      sync.Mutex // guards ledger and counted
+	mu      sync.Mutex // guards ledger, changes and counted
 	ledger  *ledger.Ledger
+	changes uint64        // counts the changes of the ledger
 	counted *countedBytes // nil until the ledger has been large
 	large   atomic.Bool   // the ledger has reached smallLedger, or will with the messages that await admission
 	start   atomic.Int64  // a copy of ledger.Start, for readers without the lock
 	purged  atomic.Int64  // the same for the setting Purged
+	standby atomic.Bool   // the same for ledger.Standby
 
 	ttls atomic.Pointer[ledger.TTLs] // the same for ledger.TTLs
 
@@ -53,6 +55,7 @@ type Replica struct {
 var (
 	_ partition.Ledger   = (*Replica)(nil)
 	_ partition.Rewinder = (*Replica)(nil)
+	_ partition.Follower = (*Replica)(nil)
 	_ partition.Shrinker = (*Replica)(nil)
 	_ replica.Discarding = (*Replica)(nil)
 )
@@ -80,7 +83,10 @@ func NewReplay(s *Leaders, t *meta.Topic, p int32) *Replica {
 func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	m.mu.Lock()
 	var response any
-	if e.Type == segment.Batch && record.Batch(e.Header).Control() {
+	wasStandby := m.ledger.Standby()
+	if e.Type == segment.Gap {
+		m.ledger.Gap(e.NextOffset)
+	} else if e.Type == segment.Batch && record.Batch(e.Header).Control() {
 		m.ledger.Skip(e.NextOffset)
 	} else if e.Type == segment.Batch {
 		m.ledger.Extend(e.NextOffset)
@@ -97,6 +103,9 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	seen, dropped := summarize(m.ledger), m.ledger.TakeDropped()
 	m.mu.Unlock()
 	if l := m.leadership.Load(); l != nil {
+		if wasStandby && !m.standby.Load() {
+			l.s.Go(l.forgetOptions) // the standby has ignored some settings
+		}
 		l.countLedgerDrops(&dropped)
 		l.touch()
 		l.notifySessions()
@@ -107,6 +116,8 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 
 // publishLocked updates what others read without the lock, after a change of the ledger.
 func (m *Replica) publishLocked() {
+	m.changes++
+	m.standby.Store(m.ledger.Standby())
 	m.start.Store(m.ledger.Start())
 	m.purged.Store(m.ledger.Setting(ledger.Purged))
 	m.ttls.Store(m.ledger.TTLs())
@@ -134,7 +145,13 @@ func (m *Replica) Purge(below int64) []byte {
 // Purged returns the offset below which the queue was purged.
 func (m *Replica) Purged() int64 { return m.purged.Load() }
 
-var recovered, _ = ledger.New().AppendFrame(nil, 0, []ledger.Command{{Kind: ledger.Set, Setting: ledger.Recovered}})
+var recovered = settingFrame(ledger.Recovered, 0)
+
+// settingFrame returns a frame that changes one setting, and does not advance the time.
+func settingFrame(s ledger.Setting, value int64) []byte {
+	frame, _ := ledger.New().AppendFrame(nil, 0, []ledger.Command{{Kind: ledger.Set, Setting: s, Value: value}})
+	return frame
+}
 
 // Start is the lowest offset that is not settled.
 func (m *Replica) Start() int64 { return m.start.Load() }

@@ -338,6 +338,7 @@ func (c *republication) deadLetterFailed(err error) {
 	cycles := errors.Is(err, errCycle) && (!c.exhausted || !hasOwnDLQ)
 
 	switch {
+	case l.mirrored(): // a reversal has closed the targets too, and the other cluster continues with the message
 	case c.limits.AtLeastOnce || errors.Is(err, rules.ErrNoKey):
 	case mayDrop && cycles:
 		l.countDropped(drops.DeadLetterCycle, 1)
@@ -383,7 +384,21 @@ func (c *republication) retry() { time.AfterFunc(republishRetry, func() { c.l.s.
 
 // again makes the next attempt, with the options that the queue has by then.
 func (c *republication) again() {
-	if limits := c.l.maintenance.limits.Load(); limits != nil {
+	assigned := false
+	c.l.View(func(state *ledger.Ledger) {
+		state.EachUnacked(ledger.Republisher, c.delivery.Number-1, func(d ledger.Delivery) bool {
+			assigned = d.Number == c.delivery.Number
+			return false
+		})
+	})
+
+	switch limits := c.l.maintenance.limits.Load(); {
+	case limits == nil:
+	case !assigned: // the queue has been a standby meanwhile
+		c.settle()
+	case limits.NoRepublish:
+		c.retry()
+	default:
 		c.l.republish(limits, c)
 	}
 }

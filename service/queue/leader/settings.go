@@ -237,7 +237,7 @@ func (s *Leaders) PrepareAppend(key meta.PartitionKey) <-chan bool {
 // messages that exceed a limit, and before logging their removal. This ensures that a limit never removes a message
 // that was confirmed after the limit was deleted.
 func (l *Leadership) limitsCurrent(limits *options.Queue) bool {
-	if l.s.Node.Lease.Leased() && l.syncSettings() == limits {
+	if l.s.Node.Lease.Leased() && l.syncSettings() == limits && !l.standby.Load() {
 		return true
 	}
 	l.retrySoon()

@@ -32,6 +32,9 @@ func (l *Ledger) Skip(end int64) {
 // Apply applies one frame of commands, and assigns ready records to consumers. It returns the number of records that
 // the commands removed. After an error the ledger must not be used.
 func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
+	if len(frame) > 0 && frame[0] == changeVersion {
+		return 0, l.applyChange(frame[1:])
+	}
 	if l.decoder == nil {
 		l.decoder = new(decoder)
 	}
@@ -44,10 +47,12 @@ func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	if d.r.Bad || time > 1<<62 {
 		return 0, fmt.Errorf("%w: no time", ErrCorrupt)
 	}
-	l.time = max(l.time, int64(time))
+	if !l.standby {
+		l.time = max(l.time, int64(time))
+	}
 	l.removed = 0
 	for d.next() {
-		if l.accept(&d.c) {
+		if l.accept(&d.c) && !(l.standby && d.c.ignoredByStandby()) {
 			l.apply(&d.c, d.follows)
 		}
 	}
@@ -138,7 +143,7 @@ func (l *Ledger) apply(c *Command, follows bool) {
 	case Set:
 		l.set(c.Setting, c.Value)
 	case Admit:
-		if l.needsAdmission && c.First == l.next { // otherwise an earlier Admit has already covered these records
+		if l.Admits() && c.First == l.next { // otherwise an earlier Admit has already covered these records
 			l.admit(c.Admitted)
 		}
 	case EndDelay:
@@ -157,7 +162,7 @@ func (l *Ledger) apply(c *Command, follows bool) {
 			l.deadLetter(r, ReasonUnanswered)
 		}
 	case Relocate:
-		if l.needsAdmission && c.Copy == l.next && l.next < l.end {
+		if l.Admits() && c.Copy == l.next && l.next < l.end {
 			l.relocate(c.First, c.Until)
 		}
 	}
@@ -418,7 +423,7 @@ func (l *Ledger) remove(r Range, reason Reason) {
 
 // trim removes the oldest ready records while there are more than MaxLength.
 func (l *Ledger) trim() {
-	if l.maxLength < 0 {
+	if l.maxLength < 0 || l.standby {
 		return
 	}
 	for l.ready.n > 0 && l.Ready() > l.maxLength {
@@ -454,10 +459,13 @@ func (c *consumer) give(r record) {
 // assign assigns ready records to consumers. Records are taken by priority and then by offset. Each record goes to the
 // consumer with the highest priority, and among equals to the consumer that has waited longest.
 func (l *Ledger) assign() {
+	if !l.Assigns() {
+		return
+	}
 	for l.waiting.first() != nil && l.ready.n > 0 && l.unacked < l.unackedLimit {
 		l.deliver(l.waiting.first(), l.ready.shift())
 	}
-	if l.needsAdmission || l.ready.n > 0 || l.pending() >= l.pendingLimit {
+	if l.Admits() || l.ready.n > 0 || l.pending() >= l.pendingLimit {
 		return
 	}
 	for l.waiting.first() != nil && l.next < l.end && l.unacked < l.unackedLimit {

@@ -104,9 +104,22 @@ const (
 	// BacklogTTL gives its value to all records, including future ones, unless the ledger has had a TTL before. It is
 	// for a ledger that is older than the setting TTL.
 	BacklogTTL
+	// If Paused is 1, no record is assigned to a consumer. This and the following setting need balsa.version 23.
+	Paused
+	// Standby makes the ledger follow another cluster, or ends that: see StandbyOn.
+	Standby
 
 	// SettingsEnd is one above the last setting.
 	SettingsEnd
+)
+
+// Values of the Standby setting.
+const (
+	StandbyOff = 0 // the ledger has the last state of its source
+	StandbyOn  = 1 // all sessions end, and the records change only with the frames of Image.ChangeTo
+	// StandbyFailedOver is StandbyOff after the loss of the source. All records count as redelivered, and those that are
+	// not admitted yet need admission.
+	StandbyFailedOver = 2
 )
 
 // Values of the RetryOn setting, which can be combined.

@@ -46,4 +46,9 @@
 // Four commands act on a delayed record. EndDelay makes it ready or cancels it. Reschedule and DeadLetterDelayed serve
 // half messages, which wait as delayed records. Relocate replaces it with a copy at the end of the log, so that Start
 // can advance.
+//
+// # Standby
+//
+// Image returns what another cluster needs to continue with the records. There, a ledger with the setting Standby
+// follows the images through the frames of Image.ChangeTo. Consumers may attach to it, but get nothing.
 package ledger

@@ -220,7 +220,9 @@ func (t *Tracker) stays(l *Ledger) bool {
 // prefetch, or the length limit. For an Admit command, the result has only Kind and Discard set.
 func (t *Tracker) Cause(frame []byte) Command {
 	d := decoder{r: binfields.Reader{Rest: frame}}
-	d.r.Byte()
+	if d.r.Byte() != version {
+		return Command{} // the record has moved in the source of a standby
+	}
 	d.r.Uvarint()
 	for d.next() {
 		c := d.c

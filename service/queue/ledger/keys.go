@@ -1,6 +1,9 @@
 package ledger
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // keys makes the records that share a key be delivered one at a time (OrderByKey). The oldest record of a key is the
 // key's head. The other records are blocked until the head has left the queue, even while the head is delayed after a
@@ -68,4 +71,51 @@ func (k *keys) cut(first, last int64, f func(record)) {
 			return gone
 		})
 	}
+}
+
+// The methods below change single records of a standby. The state is consistent again at the end of their frame.
+
+// find returns the position of an offset among the blocked records of a key.
+func (k *keys) find(key uint64, offset int64) (int, bool) {
+	return slices.BinarySearchFunc(k.blocked[key], offset, func(r blockedRecord, offset int64) int {
+		return cmp.Compare(r.offset, offset)
+	})
+}
+
+// unblock removes a blocked record.
+func (k *keys) unblock(key uint64, offset int64) {
+	i, found := k.find(key, offset)
+	if !found {
+		return
+	}
+	k.waiting--
+	if list := k.blocked[key]; i == 0 { // the usual case, which must not move the others
+		k.blocked[key] = list[1:]
+	} else {
+		k.blocked[key] = slices.Delete(list, i, i+1)
+	}
+}
+
+// behead removes the head of a key.
+func (k *keys) behead(key uint64, offset int64) {
+	delete(k.heads, offset)
+	if len(k.blocked[key]) == 0 {
+		delete(k.blocked, key)
+	}
+}
+
+// place adds a head or a blocked record.
+func (k *keys) place(e *imageEntry) {
+	if k.heads == nil {
+		k.heads, k.blocked = map[int64]uint64{}, map[uint64][]blockedRecord{}
+	}
+	list := k.blocked[e.key]
+	if e.blocked {
+		i, _ := k.find(e.key, e.offset)
+		list = slices.Insert(list, i, blockedRecord{e.record, e.due})
+		k.waiting++
+	} else {
+		k.heads[e.offset] = e.key
+	}
+	k.blocked[e.key] = list
 }

@@ -32,11 +32,15 @@ const (
 //
 // Only the unsettled records below Next are stored individually, so a backlog of any length costs no memory.
 type Ledger struct {
-	time             int64 // the leader's clock in Unix ms; never decreases
+	time             int64 // the leader's clock in Unix ms; never decreases, but is 0 in a standby
 	next             int64
 	end              int64
 	redeliveredBelow int64 // records below this offset count as redelivered
 	purged           int64 // see the setting Purged; a value above 0 implies linked
+	admitBelow       int64 // records below this offset need admission even without the setting; see StandbyFailedOver
+
+	standby bool   // implies linked
+	copied  Digest // the image that a standby has
 
 	// Settings.
 	deliveryLimit  int
@@ -51,6 +55,7 @@ type Ledger struct {
 	byKey          bool
 	forward        bool
 	keepFailed     bool  // implies linked
+	paused         bool  // implies linked
 	ttls           *TTLs // a value other than nil implies linked
 	extended       bool  // a setting or priority that needs balsa.version 7 was used
 	linked         bool  // credit or annotations were used, which need balsa.version 14; implies extended
@@ -182,13 +187,20 @@ func (l *Ledger) Promised() int64 {
 	return max(min(l.Unadmitted(), int64(l.pendingLimit-l.pending())), 0)
 }
 
-// Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached.
+// Unadmitted returns how many records are waiting for an Admit. It is 0 while the pending limit is reached, and
+// in a standby.
 func (l *Ledger) Unadmitted() int64 {
-	if !l.needsAdmission || l.pending() >= l.pendingLimit {
+	if !l.Admits() || l.standby || l.pending() >= l.pendingLimit {
 		return 0
 	}
 	return l.end - l.next
 }
+
+// Admits reports whether the next record needs an Admit.
+func (l *Ledger) Admits() bool { return l.needsAdmission || l.next < l.admitBelow }
+
+// Assigns reports whether ready records are assigned to consumers.
+func (l *Ledger) Assigns() bool { return !l.paused && !l.standby }
 
 // EachDelayed calls f for the delayed records in the order of their due times, until f returns false.
 func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {

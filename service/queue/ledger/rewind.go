@@ -6,6 +6,9 @@ import (
 	"github.com/balsa-broker/balsa/internal/binfields"
 )
 
+// events are the settings that act on a ledger instead of configuring it.
+var events = []Setting{Closed, Start, Recovered, Purged, Standby}
+
 // SettingsOf returns a frame with only those commands of a frame that configure the ledger, or nil if it has none. The
 // result neither advances the ledger's time nor ends a delivery.
 //
@@ -19,7 +22,7 @@ func SettingsOf(frame []byte) []byte {
 	d.r.Uvarint() // the time
 	var settings []Command
 	for d.next() {
-		if c := &d.c; c.Kind == Set && !slices.Contains([]Setting{Closed, Start, Recovered, Purged}, c.Setting) {
+		if c := &d.c; c.Kind == Set && !slices.Contains(events, c.Setting) {
 			settings = append(settings, Command{Kind: Set, Setting: c.Setting, Value: c.Value})
 		}
 	}

@@ -55,8 +55,12 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.setTTL(max(value, -1))
 	case BacklogTTL:
 		l.setBacklogTTL(value)
+	case Paused:
+		l.paused = value != 0
+	case Standby:
+		l.setStandby(value)
 	}
-	l.linked = l.linked || l.keepFailed || l.ttls != nil
+	l.linked = l.linked || l.keepFailed || l.ttls != nil || s >= Paused
 }
 
 // maxDelay exceeds any useful retry delay, and cannot overflow when multiplied by the number of failures.
@@ -87,8 +91,8 @@ func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 	return now + delay
 }
 
-// Setting returns the value of a setting in the form of a Set command. It returns 0 for Start, Recovered and
-// BacklogTTL.
+// Setting returns the value of a setting in the form of a Set command. It returns 0 for Start, Recovered,
+// BacklogTTL and Standby.
 func (l *Ledger) Setting(s Setting) int64 {
 	switch s {
 	case DeliveryLimit:
@@ -129,6 +133,8 @@ func (l *Ledger) Setting(s Setting) int64 {
 	case TTL:
 		ttl, _ := l.ttls.At(l.end)
 		return ttl
+	case Paused:
+		return boolean.Number[int64](l.paused)
 	}
 	return 0
 }

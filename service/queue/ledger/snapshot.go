@@ -45,8 +45,12 @@ import (
 // Version 5 is for a ledger with the setting KeepFailed or TTL. Purged may be 0, and is followed by:
 //
 //	keep failed (1 byte), number of periods of TTL; for each: the first offset, the TTL ±
+//
+// Version 6 is for a ledger that is paused, is a standby or has failed over. It adds:
+//
+//	flags (1 byte: 1 paused, 2 standby), the digest of the copied image, the offset below which records need admission
 const (
-	snapshotVersion = 5
+	snapshotVersion = 6
 
 	stateDeadLetters = 1
 	stateSingle      = 2
@@ -57,6 +61,9 @@ const (
 	stateByKey          = 2
 	stateForward        = 4
 	stateBackoff        = 8
+
+	statePaused  = 1
+	stateStandby = 2
 )
 
 // Snapshot encodes the state.
@@ -65,6 +72,9 @@ func (l *Ledger) Snapshot() []byte {
 	version := 1 + flag(w.extended, 1) + flag(l.linked, 1) + flag(l.purged > 0, 1)
 	if l.keepFailed || l.ttls != nil {
 		version = 5
+	}
+	if l.needsVersion6() {
+		version = 6
 	}
 	w.b = append(w.b, version)
 	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
@@ -144,8 +154,14 @@ func (l *Ledger) Snapshot() []byte {
 		w.b = append(w.b, flag(l.keepFailed, 1))
 		w.ttls(l.ttls)
 	}
+	if version >= 6 {
+		w.b = append(w.b, flag(l.paused, statePaused)|flag(l.standby, stateStandby))
+		w.numbers(uint64(l.copied), uint64(l.admitBelow))
+	}
 	return w.b
 }
+
+func (l *Ledger) needsVersion6() bool { return l.paused || l.standby || l.admitBelow > 0 }
 
 func flag(set bool, bit byte) byte {
 	if set {
@@ -238,7 +254,10 @@ func (l *Ledger) Restore(b []byte) error {
 	if b[0] >= 5 {
 		r.l.keepFailed = r.flags(1) == 1
 		r.ttls()
-		r.must(r.l.keepFailed || r.l.ttls != nil)
+		r.must(r.l.keepFailed || r.l.ttls != nil || b[0] >= 6)
+	}
+	if b[0] >= 6 {
+		r.standby()
 	}
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)
@@ -341,6 +360,15 @@ func (r *reader) all() {
 	if l.linked {
 		r.annotations()
 	}
+}
+
+// standby reads the fields of version 6.
+func (r *reader) standby() {
+	l, flags := r.l, r.flags(statePaused|stateStandby)
+	l.paused, l.standby = flags&statePaused != 0, flags&stateStandby != 0
+	l.copied, l.admitBelow = Digest(r.Uvarint()), int64(r.number(uint64(l.end)))
+	r.must(l.needsVersion6())
+	r.must((l.standby && l.unacked == 0 && l.time == 0) || (!l.standby && l.copied == EmptyDigest))
 }
 
 // expect reads the number of the records that follow, each of which has at least the given size.

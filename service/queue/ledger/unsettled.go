@@ -6,8 +6,8 @@ import (
 	"sort"
 )
 
-// unsettled is the set of unsettled offsets below Ledger.Next. The lowest offset in it is Ledger.Start. Offsets are
-// added only at the end, because a requeued record never leaves the set.
+// unsettled is the set of unsettled offsets below Ledger.Next. The lowest offset in it is Ledger.Start. Except in a
+// standby, offsets are added only at the end, because a requeued record never leaves the set.
 type unsettled struct {
 	// blocks is sorted by block number. Empty blocks stay until they reach the head or outnumber the non-empty blocks.
 	blocks []block
@@ -33,6 +33,23 @@ func (u *unsettled) add(offset int64) {
 		u.head = 0
 	}
 	u.blocks = append(u.blocks, block{number, bit})
+}
+
+// insert is like add for any offset.
+func (u *unsettled) insert(offset int64) {
+	rest := u.from(offset)
+	number, bit := uint64(offset)/64, uint64(1)<<(offset%64)
+	switch {
+	case len(rest) == 0:
+		u.add(offset)
+	case rest[0].number != number:
+		u.blocks = slices.Insert(u.blocks, len(u.blocks)-len(rest), block{number, bit})
+	case rest[0].bits == 0:
+		u.empty--
+		fallthrough
+	default:
+		rest[0].bits |= bit
+	}
 }
 
 // fill replaces the set with offsets, which it sorts. It returns false if there is a duplicate.

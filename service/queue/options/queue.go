@@ -3,6 +3,7 @@
 package options
 
 import (
+	"math"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
@@ -26,7 +27,7 @@ type Queue struct {
 
 	DefaultLimit bool // nobody has chosen the delivery limit, so it must not drop a message
 
-	// A restore sets these; see config.RestoreHold.
+	// A restore sets these (see config.RestoreHold), and so does a mirror.
 	OnHold      bool  // neither the queue nor its restored messages expire
 	Restored    int64 // on hold, the messages that were stored up to this time in Unix ms count as restored
 	NoRepublish bool  // messages wait to be dead-lettered or forwarded
@@ -61,7 +62,7 @@ type Queue struct {
 var ledgerSettings = []ledger.Setting{
 	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOn, ledger.RetryDelay, ledger.RetryDelayLimit,
 	ledger.SingleActive, ledger.NeedsAdmission, ledger.OrderByKey, ledger.Forward, ledger.RetryBackoff, ledger.PendingLimit,
-	ledger.KeepFailed, ledger.TTL,
+	ledger.KeepFailed, ledger.TTL, ledger.Paused,
 }
 
 // quorumDeliveryLimit is the default delivery limit of a quorum queue. As in RabbitMQ, other queues have none.
@@ -296,6 +297,13 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 	l := WithoutHold(img, t)
 	if kind, restored := config.HoldOf(t.Configs); kind != config.HoldNone {
 		l.OnHold, l.Restored, l.NoRepublish = true, restored, kind == config.HoldAll
+	}
+	if t.Paused() && img.Feature(meta.FeatureBalsa) >= meta.StandbyLevel {
+		l.Ledger[ledger.Paused] = 1
+	}
+	if t.Mirrored() { // the ledger may not be a standby yet, because the queue is empty or its consumers are finishing
+		l.OnHold, l.Restored, l.NoRepublish = true, math.MaxInt64, true
+		l.Ledger[ledger.Paused] = 1
 	}
 	if l.NoRepublish && !l.RejectPublish {
 		l.MaxLength, l.MaxBytes, l.Ledger[ledger.MaxLength] = -1, -1, -1

@@ -128,5 +128,17 @@ func IfReadOnly(t *meta.Topic) error {
 	if t == nil || !t.Mirrored() || t.Mirror.Phase == meta.MirrorPromoting {
 		return nil
 	}
-	return Errorf(ReadOnly, "topic '%s' is read-only, %s", t.Name, partition.MirrorAdvice(t.Mirror.Name))
+	return IfMirrored(t)
+}
+
+// IfMirrored refuses to change the messages of a mirror's copy. It returns nil for any other topic.
+func IfMirrored(t *meta.Topic) error {
+	if !t.Mirrored() {
+		return nil
+	}
+	kind, name := "topic", t.Name
+	if t.HasLedger() {
+		kind, name = "queue", t.Queue.Name
+	}
+	return Errorf(ReadOnly, "%s '%s' is read-only, %s", kind, name, partition.MirrorAdvice(t.Mirror.Name))
 }

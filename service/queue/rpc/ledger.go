@@ -33,6 +33,9 @@ const (
 	// OpDemand reports only Ready, and in Open whether a consumer without a negative priority has room. No majority
 	// confirms it, and it does not count as a use of the queue. It needs meta.LinksLevel.
 	OpDemand = 9
+	// OpFollowPause is answered when the ledger is paused or resumed as the leader's metadata says. The caller first
+	// waits until all brokers have that metadata. It needs meta.StandbyLevel.
+	OpFollowPause = 10
 )
 
 // UnlessReady is an optional argument of OpStatus. If messages are ready, the leader reports only their number, and no

@@ -169,6 +169,9 @@ func (s *Topology) PurgeQueue(ctx context.Context, vhost, name, owner string) (m
 		return 0, refusal.Errorf(refusal.Unsupported,
 			"stream '%s' in vhost '%s' cannot be purged: reading removes nothing from a stream", name, vhost)
 	}
+	if err := refusal.IfMirrored(topic); err != nil {
+		return 0, err
+	}
 	err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Removed }, rpc.OpPurge)
 	return messages, refusal.Of(err)
 }
@@ -227,6 +230,9 @@ func (s *Topology) CancelDelayed(
 	}
 	if partition < 0 || int(partition) >= len(t.Partitions) {
 		return 0, refusal.Errorf(refusal.Invalid, "queue '%s' has no partition %d", queue, partition)
+	}
+	if err := refusal.IfMirrored(t); err != nil {
+		return 0, err
 	}
 	op := append(binary.AppendVarint([]byte{rpc.OpCancelDelayed}, offset), id...)
 	if offset < 0 {
