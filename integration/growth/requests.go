@@ -158,7 +158,8 @@ var Operator = Requests{
 		POST /v1/backups/{backup}/verify, POST /v1/restore/resume, POST /v1/zeromq/server-key,
 		POST /v1/broker-credentials, POST /v1/mirror-check, POST /v1/mirrors/{name}/pause,
 		POST /v1/mirrors/{name}/resume, POST /v1/mirrors/{name}/promote, POST /v1/mirrors/{name}/cancel,
-		POST /v1/mirrors/{name}/failover, POST /v1/mirrors/{name}/reverse, POST /v1/mirrors/{name}/reset`,
+		POST /v1/mirrors/{name}/failover, POST /v1/mirrors/{name}/reverse, POST /v1/mirrors/{name}/reset,
+		POST /v1/mirrors/{name}/rescue, POST /v1/mirror-ledgers`,
 }
 
 // namesIn returns the names in some lists.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/memory"
-	"github.com/balsa-broker/balsa/partition"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -60,7 +59,6 @@ func (s *Leaders) PartialBytes() int {
 
 func (l *Leadership) Leaders() *Leaders                            { return l.s }
 func (l *Leadership) Key() meta.PartitionKey                       { return l.key }
-func (l *Leadership) Log() *partition.Partition                    { return l.log }
 func (l *Leadership) Name() meta.QueueName                         { return l.name() }
 func (l *Leadership) Epoch() int32                                 { return l.epoch }
 func (l *Leadership) Maintain()                                    { l.maintain() }
