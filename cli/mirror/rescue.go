@@ -31,7 +31,7 @@ func rescue(c *cli.Context) error {
 		with := api.MirrorChange{Topics: topicsOf(c), DryRun: c.Bool("dry-run")}
 		total, err := change(c, client, api.MirrorRescue, with)
 		if err != nil {
-			return err
+			return unfinished(c, err)
 		}
 		queues := humanize.Plural(len(total.Topics), "queue")
 		if len(total.Topics) > 0 {
@@ -47,11 +47,19 @@ func rescue(c *cli.Context) error {
 			progress.show(fmt.Sprintf("%s moved, %d left", humanize.Plural(total.Moved, "message"), total.Left))
 			step, err := change(c, client, api.MirrorRescue, with)
 			if progress.clear(); err != nil {
-				return fmt.Errorf("after moving %s: %w", humanize.Plural(total.Moved, "message"), err)
+				return fmt.Errorf("after moving %s: %w", humanize.Plural(total.Moved, "message"), unfinished(c, err))
 			}
 			total.Moved, total.Left, total.Mirror = total.Moved+step.Moved, step.Left, step.Mirror
 		}
 		return showResult(c, total, "moved "+humanize.Plural(total.Moved, "message")+" of "+queues+" to the source",
 			"  next: "+suggest(c, "status", "--wait"))
 	})
+}
+
+// unfinished explains the error of an interrupted rescue.
+func unfinished(c *cli.Context, err error) error {
+	if c.Context.Err() == nil {
+		return err
+	}
+	return base.Errorf(base.ExitInterrupted, "interrupted; run the command again to move the remaining messages")
 }

@@ -46,7 +46,7 @@ Examples:
 		),
 		Action: func(c *cli.Context) error {
 			columns := "name,type,state,messages_ready,messages_delayed,messages_unacknowledged,consumers," +
-				"head_message_timestamp,paused"
+				"head_message_timestamp,paused,mirror"
 			if base.JSONOutput(c) {
 				columns += ",vhost,topic,partitions,leader,members,online,durable,auto_delete,exclusive,arguments," +
 					"policy,operator_policy,no_effect,messages"

@@ -78,9 +78,15 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"remove the cause, or accept it: "+suggest("alter", "--accept", accepted))
 	}
 	if m.Stopped > 0 {
-		warn(fmt.Sprintf("%s has stopped copying %s.", name, humanize.Plural(m.Stopped, "partition")),
-			"see what a new copy of a topic would delete: "+suggest("reset", "--topics", "TOPIC", "--dry-run"),
-			"or keep the copy and make it writable: "+suggest("failover", "--topics", "TOPIC"))
+		next := []string{
+			"see what a new copy of a topic would delete: " + suggest("reset", "--topics", "TOPIC", "--dry-run"),
+			"or keep the copy and make it writable: " + suggest("failover", "--topics", "TOPIC"),
+		}
+		needsRescue := func(n api.MirrorNotice) bool { return strings.Contains(n.Reason, "mirror rescue") }
+		if slices.ContainsFunc(m.LeftOut, needsRescue) {
+			next = slices.Insert(next, 0, "move the messages that only this cluster has: "+suggest("rescue"))
+		}
+		warn(fmt.Sprintf("%s has stopped copying %s.", name, humanize.Plural(m.Stopped, "partition")), next...)
 	}
 	if m.Stray > 0 {
 		warn(fmt.Sprintf("The source of mirror %s has records in %s that were not copied before the promotion.",

@@ -40,6 +40,8 @@ type Queue struct {
 	OperatorPolicy string `json:"operator_policy,omitempty"`
 	// Paused is set while the deliveries are suspended.
 	Paused bool `json:"paused,omitempty"`
+	// Mirror names the mirror that keeps the queue read-only.
+	Mirror string `json:"mirror,omitempty"`
 	// Stalled is why a message that is being dead-lettered or forwarded has to wait.
 	Stalled string `json:"stalled,omitempty"`
 	// Dropped counts the messages that were dropped since the brokers started, by reason. It is not set in a list.
@@ -56,9 +58,13 @@ func (q *Queue) Waiting() (n int64) {
 	return n
 }
 
-// StateText returns State, or "paused" for a running queue whose deliveries are suspended.
+// StateText returns State, or why a running queue delivers nothing.
 func (q *Queue) StateText() string {
-	if q.Paused && q.State == "running" {
+	switch {
+	case q.State != "running":
+	case q.Mirror != "":
+		return "mirrored"
+	case q.Paused:
 		return "paused"
 	}
 	return q.State

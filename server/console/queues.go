@@ -57,6 +57,7 @@ type QueueRow struct {
 	Exclusive  bool           `json:"exclusive"`
 	AutoDelete bool           `json:"auto_delete"`
 	Paused     bool           `json:"paused,omitempty"`
+	Mirror     string         `json:"mirror,omitempty"`   // the mirror that keeps the queue read-only
 	Declared   *bool          `json:"declared,omitempty"` // false for a plain topic; nil in a list
 	Stats      struct {
 		Published    perSecond `json:"publish_details"`
@@ -151,7 +152,7 @@ var sortColumns = map[string]string{
 // queueColumns lists the fields of a QueueRow.
 const queueColumns = "name,type,state,topic,leader,messages_ready,messages_unacknowledged,messages_delayed,consumers," +
 	"head_message_timestamp,arguments,effective_policy_definition,policy,durable,exclusive,auto_delete," +
-	"message_stats,paused"
+	"message_stats,paused,mirror"
 
 // readQueues first reads only the fields that determine the order of the queues, and then all fields of one page.
 func readQueues(v *visit) (*Queues, error) {

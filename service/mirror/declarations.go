@@ -41,7 +41,18 @@ func (w *worker) compareQueues(ctx context.Context, r *round) error {
 	}
 	var copied []string
 	for key, t := range queues {
+		var stranded int64
+		if r.ledgers != nil && isLeftBehind(img, m, t) {
+			var err error
+			if stranded, err = w.s.countStranded(ctx, t); err != nil {
+				return err
+			}
+		}
+
 		switch from := r.source[t.Name]; {
+		case stranded > 0:
+			r.leaveOut(api.NoticeQueue, t.Name, fmt.Sprintf("the failover had no copy of it. `balsa mirror rescue %s` "+
+				"moves its %s to the source", w.name, humanize.Plural(stranded, "message")))
 		case from == nil && owns(m, key):
 			r.leaveOut(api.NoticeDeletedQueue, t.Name,
 				"the source has deleted it, or hides it from its user. If it is obsolete, run "+deletion(t))

@@ -37,7 +37,7 @@ func (s *Service) failover(ctx context.Context, a *action) error {
 		if a.whole() && m.Phase.Copies() {
 			c.State.Phase, c.Disown = meta.MirrorPromoted, unwanted[bool](m, userAtFailover, nil)
 			if !a.Trial {
-				c.Own = append(c.Own, fenceDue)
+				c.Own, c.State.Paused = append(c.Own, fenceDue), false // a paused mirror would not close the source
 			}
 			nobody := ruleSet{definitions: map[string]definition{}}
 			for _, login := range ruleSetOf(img).beyond(nobody, config.ResolveMirror(m.Settings)) {

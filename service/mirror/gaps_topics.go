@@ -110,9 +110,13 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 			(strings.HasPrefix(q.Name, api.RetryDelayPrefix) && r.groups[q.Name[len(api.RetryDelayPrefix):]] != nil)
 		switch {
 		case !matters, !q.Durable, q.Exclusive, *q.Total == 0:
+		case q.Mirror != "" && r.watches: // the source copies it from here
 		case switched && !settled[q.Topic] && !r.config.Accepts(api.NoticeMessages+":"+q.Topic):
 			r.leaveOut(api.NoticeLateMessages, q.Topic,
 				fmt.Sprintf("queue %.200q has received messages in the standby. Move its publishers, and drain it", q.Name))
+		case r.ledgers != nil && r.selects(q.Topic) && isLeftBehind(img, m, img.Topic(q.Topic)):
+			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, which are copied after "+
+				"`balsa mirror rescue %s`", q.Name, w.name))
 		case r.ledgers != nil && r.selects(q.Topic) && img.Topic(q.Topic) != nil:
 			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, and this cluster has its own "+
 				"queue of that name. Replace it with `balsa mirror reset %s --topics %s --force`", q.Name, w.name, only(q.Topic)))
@@ -126,7 +130,7 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 
 // queues lists the queues and streams of a Balsa source. The list is empty if the source does not answer.
 func (s *source) queues(ctx context.Context) (queues []api.Queue) {
-	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages"
+	const query = "?plain_topics=false&columns=name,topic,type,state,durable,exclusive,arguments,messages,mirror"
 	_ = s.api().Get(ctx, api.Path("queues")+query, &queues)
 
 	var visible []api.Queue

@@ -163,7 +163,7 @@ func (r *round) checkLedger(t *meta.Topic) error {
 var errNoLedgers = errors.New("the source's user needs ALTER on the cluster to read the state of queues")
 
 // replaceQueues deletes a standby's empty queues that have no link, so that the round copies them with their messages.
-// They are from a time when one of the clusters could not do that.
+// They are from a time when one of the clusters could not do that, or a failover has left them behind.
 func (w *worker) replaceQueues(ctx context.Context, r *round) error {
 	img := w.node.Image()
 	m := w.mirror(img)
@@ -175,7 +175,8 @@ func (w *worker) replaceQueues(ctx context.Context, r *round) error {
 	maps.DeleteFunc(w.refusedReplacing, func(_ meta.TopicID, at time.Time) bool { return r.began.Sub(at) >= replaceEvery })
 	for key, t := range queuesOf(img) {
 		_, waits := w.refusedReplacing[t.ID]
-		if waits || !owns(m, key) || !r.selects(t.Name) || t.Mirrored() || r.isLinked(t, w.name) ||
+		ours := owns(m, key) || isLeftBehind(img, m, t)
+		if waits || !ours || !r.selects(t.Name) || t.Mirrored() || r.isLinked(t, w.name) ||
 			w.declarations[r.source[t.Name].id] == "" || w.node.Metadata.TopicConfig(t).RetentionTime != 0 {
 			continue
 		}

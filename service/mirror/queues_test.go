@@ -346,3 +346,44 @@ func TestStandbyReplacesItsEmptyQueuesWithCopies(t *testing.T) {
 	b.awaitCopied(3)
 	b.awaitGap("messages:used", "")
 }
+
+func TestRescueMovesQueuesThatWereNeverCopied(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	second.awaitComplete()
+	second.do(api.MirrorPause, all) // the failover must close the source all the same
+	first.declare("jobs", object{"x-partitions": 2})
+	first.declare("homeless", nil)
+	first.publish("jobs", "a")
+	first.publish("homeless", "b")
+	first.failOverTo(second)
+	second.declare("jobs", nil)
+	second.refuses(api.MirrorRescue, all, "run the rescue in the former primary")
+	second.reverse()
+	for _, queue := range []string{"jobs", "homeless"} {
+		first.awaitGap("queue:"+queue, api.SeverityMissing)
+	}
+
+	first.refuses(api.MirrorRescue, all, "the source has no queue for the 1 message of homeless")
+	second.awaitMessages("jobs", 1)
+	second.declare("homeless", nil)
+	testkit.Must(t, equal(first.do(api.MirrorRescue, api.MirrorChange{Topics: "homeless"}).Moved, 1))
+	for _, queue := range []string{"jobs", "homeless"} {
+		first.awaitGap("queue:"+queue, "")
+	}
+	second.delivers("jobs", "a")
+	first.awaitCopied(3)
+	first.awaitMessages("homeless", 1)
+}
+
+func TestCopiesOfNewQueuesAreNoLateMessages(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	second.reverse()
+	second.declare("fresh", nil)
+	second.publish("fresh", "a")
+	first.awaitMessages("fresh", 1)
+	testkit.Must(t, equal(first.field("mirror", "queues", "/", "fresh"), name))
+	second.awaitRound()
+	testkit.Must(t, equal(fmt.Sprint(second.awaitRound().LeftOut), "[]"))
+}

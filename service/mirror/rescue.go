@@ -12,12 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/internal/humanize"
 	"github.com/balsa-broker/balsa/protocol/record"
 )
 
 // After a failover, the former primary may have messages that were never copied. Its queues then stop, because their
 // offsets have other messages in the new primary. A rescue publishes the unsettled ones there, and resets the queue. The
 // field Ends of the link is the offset from which messages are left, so an interrupted rescue repeats one step at most.
+// A queue of which the other cluster had no copy has no link, so each step removes its messages instead.
 
 const (
 	// rescueTime is how long one request moves messages.
@@ -32,108 +34,191 @@ func hasStranded(t *meta.Topic) bool {
 		t.Mirror.Phase == meta.MirrorCopying
 }
 
+// isLeftBehind reports whether a topic is a queue that a failover has closed, although the other cluster had no copy
+// of it. t may be nil.
+func isLeftBehind(img *meta.Image, m *meta.Mirror, t *meta.Topic) bool {
+	if t == nil || t.Mirrored() {
+		return false
+	}
+	closer := img.QueueClosedBy(t)
+	return closer != nil && closer.Name == m.Name
+}
+
+// rescuedUpTo returns the offset from which a partition has messages of its own.
+func rescuedUpTo(t *meta.Topic, p int32) int64 {
+	if !t.Mirrored() {
+		return 0
+	}
+	return endOf(t.Mirror.Ends, p)
+}
+
 // rescue moves the messages that only this cluster has to the source. It must be repeated while the result has some left.
 func (s *Service) rescue(ctx context.Context, a *action) error {
 	if !s.rescuing.TryLock() {
 		return errors.New("another rescue is running")
 	}
 	defer s.rescuing.Unlock()
-	img, began := s.node.Image(), time.Now()
+	img, deadline := s.node.Image(), time.Now().Add(rescueTime)
 	m, err := img.FindMirror(a.Name)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	}
-	if awaitsReversal(img, m) {
+	case !m.Phase.Copies():
+		return fmt.Errorf("mirror %s is promoted; run the rescue in the former primary, after `balsa mirror reverse` "+
+			"in this cluster", m.Name)
+	case awaitsReversal(img, m):
 		return fmt.Errorf("mirror %s does not copy yet; first run `balsa mirror reverse` in the other cluster", m.Name)
 	}
 
-	// Count the messages.
-	queues, err := a.selectTopics(img, hasStranded)
+	queues, err := s.queuesToRescue(ctx, a, img, m)
 	if err != nil || len(queues) == 0 {
 		return err
 	}
-	progress := s.gather(ctx, a.Name)
-	for _, t := range queues {
-		for p := range int32(len(t.Partitions)) {
-			at := progress.of(t, p)
-			if at == nil {
-				return fmt.Errorf("partition %s has no leader", partitionName(t.Name, p))
-			}
-			a.result.Left += at.Stranded
-		}
-	}
-
-	// Move them. A queue is deleted only if the source has it, because nothing else would bring it back.
-	producer, err := s.rescueProducer(ctx, m, queues)
+	producer, theirs, err := s.rescueProducer(ctx, m)
 	if err != nil {
 		return err
 	}
 	defer producer.Close()
-	for _, t := range queues {
-		if a.DryRun {
-			return nil
+
+	// A queue that the source lacks does not keep the others from being moved.
+	var homeless error
+	for _, q := range queues {
+		if from := theirs[q.Name]; from != nil {
+			q.partitions = int32(len(from.leaders))
 		}
-		if done, err := s.rescueQueue(ctx, a, producer, t, began.Add(rescueTime)); err != nil || !done {
-			a.result.Left = max(a.result.Left, 1)
-			return err
+		switch {
+		case q.partitions == 0 && q.messages > 0:
+			homeless = fmt.Errorf("the source has no queue for the %s of %s. Declare it there, or discard them with %s",
+				humanize.Plural(q.messages, "message"), humanize.Name(q.Queue.Name), deletion(q.Topic))
+		case !a.DryRun:
+			if done, err := s.rescueQueue(ctx, a, producer, q, deadline); err != nil || !done {
+				a.result.Left = max(a.result.Left, 1)
+				return err
+			}
 		}
 	}
-	a.result.Left = 0
-	return nil
+	if !a.DryRun {
+		a.result.Left = 0
+	}
+	return homeless
 }
 
-// rescueProducer returns a client that writes to the source's queues. It checks that they exist.
-func (s *Service) rescueProducer(ctx context.Context, m *meta.Mirror, queues []*meta.Topic) (*kgo.Client, error) {
-	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
+// strandedQueue is a queue that needs a rescue.
+type strandedQueue struct {
+	*meta.Topic
+	messages   int64
+	partitions int32 // of the source's queue; 0 if there is none
+}
+
+// queuesToRescue returns the queues that an action selects, and adds their names and messages to its result.
+func (s *Service) queuesToRescue(
+	ctx context.Context, a *action, img *meta.Image, m *meta.Mirror,
+) (queues []strandedQueue, err error) {
+	patterns, err := a.config.CompilePatterns(cmp.Or(a.Topics, ".*"))
 	if err != nil {
 		return nil, err
+	}
+
+	a.result.Topics = []string{}
+	matched := a.whole()
+	for t := range img.Queues() {
+		linked := t.Mirrored() && t.Mirror.Name == m.Name
+		if !patterns.Match(t.Name) || !(linked || isLeftBehind(img, m, t)) {
+			continue
+		}
+		if matched = true; linked && !hasStranded(t) {
+			continue
+		}
+		messages, err := s.countStranded(ctx, t)
+		if err != nil {
+			return nil, err
+		}
+		if linked || messages > 0 {
+			queues = append(queues, strandedQueue{Topic: t, messages: messages})
+			a.result.Topics, a.result.Left = append(a.result.Topics, t.Name), a.result.Left+messages
+		}
+	}
+	if !matched {
+		return nil, a.noMatch()
+	}
+	return queues, nil
+}
+
+// countStranded counts the messages of a queue that only this cluster has.
+func (s *Service) countStranded(ctx context.Context, t *meta.Topic) (messages int64, err error) {
+	for p := range int32(len(t.Partitions)) {
+		step, err := s.stranded(ctx, t, strandedRequest{Partition: p, From: rescuedUpTo(t, p), Do: countMessages})
+		if err != nil {
+			return 0, err
+		}
+		messages += step.Left
+	}
+	return messages, nil
+}
+
+// stranded sends a request to the leader of a partition.
+func (s *Service) stranded(ctx context.Context, t *meta.Topic, req strandedRequest) (strandedStep, error) {
+	req.Topic = t.ID[:]
+	at, _ := s.node.Leader(t.ID, req.Partition)
+	step, err := methodStranded.Call(ctx, peers{s.node}, at.Node, req)
+	if err != nil {
+		return step, fmt.Errorf("reading %s: %w", partitionName(t.Name, req.Partition), err)
+	}
+	return step, nil
+}
+
+// rescueProducer returns a client that writes to the source, and the source's topics.
+func (s *Service) rescueProducer(ctx context.Context, m *meta.Mirror) (*kgo.Client, map[string]*sourceTopic, error) {
+	src, err := s.connect(ctx, m.Name, m.Settings, m.SourceClusterID)
+	if err != nil {
+		return nil, nil, err
 	}
 	defer src.Close()
 	topics, err := src.topics(ctx)
 	if err != nil {
-		return nil, src.explain(err)
-	}
-	for _, t := range queues {
-		if from := topics[t.Name]; from == nil || len(from.leaders) < len(t.Partitions) {
-			return nil, fmt.Errorf("the source has no queue %s with %d partitions. Declare it there, or discard its "+
-				"messages with %s", t.Name, len(t.Partitions), deletion(t))
-		}
+		return nil, nil, src.explain(err)
 	}
 
 	_, options, err := s.clientOptions(m.Name, m.Settings)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return kgo.NewClient(append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	producer, err := kgo.NewClient(append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchMaxBytes(meta.MaxQueueBatch/2), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.AllowIdempotentProduceCancellation())...)
+	return producer, topics, err
 }
 
 // rescueQueue moves the messages of one queue until a deadline, and deletes the queue if none is left.
 func (s *Service) rescueQueue(
-	ctx context.Context, a *action, producer *kgo.Client, t *meta.Topic, deadline time.Time,
+	ctx context.Context, a *action, producer *kgo.Client, q strandedQueue, deadline time.Time,
 ) (done bool, err error) {
+	t := q.Topic
 	for p := range int32(len(t.Partitions)) {
-		for from := endOf(t.Mirror.Ends, p); ; {
+		for from := rescuedUpTo(t, p); q.messages > 0; {
 			if time.Now().After(deadline) {
 				return false, nil
 			}
-			at, _ := s.node.Leader(t.ID, p)
-			step, err := methodStranded.Call(ctx, peers{s.node}, at.Node, strandedRequest{t.ID[:], p, from})
+			step, err := s.stranded(ctx, t, strandedRequest{Partition: p, From: from})
 			if err != nil {
-				return false, fmt.Errorf("reading %s: %w", partitionName(t.Name, p), err)
+				return false, err
 			}
 			if step.Next <= from {
 				break
 			}
 
-			if err := producer.ProduceSync(ctx, step.records(t.Name, p)...).FirstErr(); err != nil {
+			if err := producer.ProduceSync(ctx, step.records(t.Name, p%q.partitions)...).FirstErr(); err != nil {
 				return false, fmt.Errorf("the source has not accepted the messages of %s: %w", t.Name, err)
 			}
 			a.result.Moved += int64(len(step.Messages))
 			a.result.Left -= int64(len(step.Messages))
 			from = step.Next
-			if err := s.noteRescued(ctx, a.Name, t.ID, p, from); err != nil {
+			if t.Mirrored() {
+				err = s.noteRescued(ctx, a.Name, t.ID, p, from)
+			} else {
+				_, err = s.stranded(ctx, t, strandedRequest{Partition: p, From: from, Do: discardMessages})
+			}
+			if err != nil {
 				return false, err
 			}
 		}
@@ -142,6 +227,10 @@ func (s *Service) rescueQueue(
 	s.log.Info("Moved the messages that only this cluster had", "mirror", a.Name, "queue", t.Name)
 	if err := s.keep(ctx, a, []*meta.Topic{t}); err != nil {
 		return false, err
+	}
+	if !t.Mirrored() { // it may have received a dead letter meanwhile
+		_, err := s.o.Queues.DeleteTopic(ctx, t, false, true)
+		return err == nil, err
 	}
 	return true, cmp.Or(s.node.Admin.DeleteTopics(ctx, []meta.TopicID{t.ID})...)
 }
@@ -170,11 +259,19 @@ type strandedRequest struct {
 	Topic     []byte `json:"t"`
 	Partition int32  `json:"p"`
 	From      int64  `json:"from"`
+	Do        string `json:"do,omitempty"` // empty to read the messages
 }
+
+// The other things that a strandedRequest can ask for.
+const (
+	countMessages   = "count"   // those from the offset on
+	discardMessages = "discard" // those below the offset, in a queue without a link
+)
 
 type strandedStep struct {
 	Messages []strandedMessage `json:"messages"`
 	Next     int64             `json:"next"` // the offset at which to continue
+	Left     int64             `json:"left,omitempty"`
 }
 
 type strandedMessage struct {
@@ -184,10 +281,20 @@ type strandedMessage struct {
 }
 
 func (s *Service) localStranded(ctx context.Context, req strandedRequest) (step strandedStep, err error) {
-	l := s.o.Queues.LeadershipOf(meta.PartitionKey{Topic: meta.TopicIDOf(req.Topic), Partition: req.Partition})
-	if l == nil {
-		return step, errors.New("its leader has changed")
+	key := meta.PartitionKey{Topic: meta.TopicIDOf(req.Topic), Partition: req.Partition}
+	if s.node.Unwritten(key.Topic, key.Partition) {
+		return step, s.node.ConfirmUnwritten(ctx, []meta.PartitionKey{key})[0]
 	}
+	l := s.o.Queues.LeadershipOf(key)
+	switch {
+	case l == nil || !l.Active():
+		return step, errors.New("its leader has changed")
+	case req.Do == countMessages:
+		return strandedStep{Left: l.Stranded(req.From)}, nil
+	case req.Do == discardMessages:
+		return step, l.DiscardRescued(req.From)
+	}
+
 	size := 0
 	step.Next, err = l.EachStranded(ctx, req.From, func(r *record.Record) bool {
 		m := strandedMessage{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}

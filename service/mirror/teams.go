@@ -217,8 +217,8 @@ func sameRenaming(a, b map[string]string) bool {
 	return renamingOf(config.ResolveMirror(a)) == renamingOf(config.ResolveMirror(b))
 }
 
-// TeamTopics lists the topics with qualified names for a mirror in another cluster, unless the metadata still has the
-// version since.
+// TeamTopics lists the topics and queues outside the default virtual host for a mirror in another cluster, unless the
+// metadata still has the version since.
 func (s *Service) TeamTopics(since uint64) *api.MirrorTeamTopics {
 	img := s.node.Image()
 	out := &api.MirrorTeamTopics{Version: img.Version, Topics: []string{}}
@@ -226,7 +226,8 @@ func (s *Service) TeamTopics(since uint64) *api.MirrorTeamTopics {
 		return out
 	}
 	for t := range img.Topics() {
-		if meta.QualifierOf(t.Name) != meta.DefaultVHost && !t.Temporary() {
+		elsewhere := meta.QualifierOf(t.Name) != meta.DefaultVHost || (t.Queue != nil && t.Queue.VHost != meta.DefaultVHost)
+		if elsewhere && !t.Temporary() {
 			out.Topics = append(out.Topics, t.Name)
 		}
 	}
@@ -266,8 +267,8 @@ func withKnownTopics(hidden []api.MirrorNotice, known []string) []api.MirrorNoti
 	for i, n := range notices {
 		if _, exists := slices.BinarySearch(known, n.Name); exists {
 			notices[i].Kind = api.NoticeTopic
-			notices[i].Reason = "it belongs to a team, which a permission for all topics does not cover. Allow the " +
-				"source's user READ and DESCRIBE_CONFIGS in that virtual host, or exclude the topic"
+			notices[i].Reason = "it belongs to a team or another virtual host, which a permission for all topics does " +
+				"not cover. Allow the source's user READ and DESCRIBE_CONFIGS in that virtual host, or exclude the topic"
 		}
 	}
 	return notices

@@ -309,8 +309,14 @@ func TestRuleM16TeamThatTheUserCannotSeeIsMissing(t *testing.T) {
 	first.change(meta.CreateTopic{
 		ID: meta.TopicID{1}, Name: "@shop@orders", Partitions: [][]int32{{first.node.Self()}},
 	})
+	setting, declaration := (&meta.Queue{VHost: "shop", Name: "jobs", Durable: true}).Config()
+	first.change(meta.CreateTopic{
+		ID: meta.TopicID{2}, Name: "shop.jobs", Partitions: [][]int32{{first.node.Self()}},
+		Configs: map[string]string{setting: declaration, "message.timestamp.type": "LogAppendTime"},
+	})
 
 	second.create(first.address, 1, config.MirrorAccepted, "security,revoked:.*")
+	second.awaitGap("topic:shop.jobs", api.SeverityMissing)
 	if status := second.awaitGap("topic:@shop@orders", api.SeverityMissing); !status.CompleteUpTo.IsZero() {
 		t.Errorf("the mirror reports a complete copy up to %v", status.CompleteUpTo)
 	}
@@ -318,7 +324,7 @@ func TestRuleM16TeamThatTheUserCannotSeeIsMissing(t *testing.T) {
 
 	everywhere := meta.WholeVHost(meta.EveryVHost).Resource().Name
 	first.change(meta.SetACLs{Add: []meta.ACL{rule("ANONYMOUS", true, topic, everywhere)}})
-	second.awaitCopied(2)
+	second.awaitCopied(3)
 	second.awaitGap("topic:@shop@orders", "")
 	second.await("a complete copy", func(m *api.Mirror) bool { return !m.CompleteUpTo.IsZero() })
 }

@@ -56,7 +56,8 @@ func (s *Service) Verification(
 	if len(partitions) == 0 {
 		return nil, &meta.Error{
 			Code: kerr.ResourceNotFound.Code,
-			Message: fmt.Sprintf("mirror %s has no topic to compare; `balsa mirror status %[1]s` lists its topics",
+			Message: fmt.Sprintf("mirror %s has no topic to compare, and queues are skipped; "+
+				"`balsa mirror status %[1]s` lists its topics",
 				name),
 		}
 	}

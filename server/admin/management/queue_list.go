@@ -145,6 +145,12 @@ func (l *queueList) declarationColumns() []column[queueRow] {
 			return valueIf(len(names) > 0, names)
 		}},
 		{name: "paused", value: func(q queueRow) any { return valueIf(q.topic.Paused(), true) }},
+		{name: "mirror", value: func(q queueRow) any {
+			if !q.topic.Mirrored() {
+				return absent
+			}
+			return q.topic.Mirror.Name
+		}},
 		{name: "delivery_limit", value: func(q queueRow) any {
 			if !q.topic.HasLedger() {
 				return absent

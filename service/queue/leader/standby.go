@@ -144,6 +144,11 @@ func (l *Leadership) Stranded(from int64) (count int64) {
 	return count
 }
 
+// DiscardRescued removes the waiting messages below an offset, which another cluster now has.
+func (l *Leadership) DiscardRescued(below int64) error {
+	return l.propose(&proposal{alone: true, commands: l.s.purgeCommands(below)})
+}
+
 // strandedAtOnce limits the offsets that one call of EachStranded examines.
 const strandedAtOnce = 10_000
 

@@ -299,7 +299,7 @@ func ForQueue(img *meta.Image, id meta.TopicID) *Queue {
 		l.OnHold, l.Restored, l.NoRepublish = true, restored, kind == config.HoldAll
 	}
 	if t.Paused() && img.Feature(meta.FeatureBalsa) >= meta.StandbyLevel {
-		l.Ledger[ledger.Paused] = 1
+		l.Ledger[ledger.Paused], l.Expires = 1, -1 // its consumers are often stopped meanwhile
 	}
 	if t.Mirrored() { // the ledger may not be a standby yet, because the queue is empty or its consumers are finishing
 		l.OnHold, l.Restored, l.NoRepublish = true, math.MaxInt64, true
