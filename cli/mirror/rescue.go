@@ -21,7 +21,7 @@ few messages.
 Examples:
   balsa mirror rescue primary --dry-run --brokers east-1:9092
   balsa mirror rescue primary --brokers east-1:9092`,
-		Flags:  base.APIFlags(topicsFlag(), base.DryRunFlag()),
+		Flags:  base.APIFlags(topicsFlag(), base.DryRunFlag(), base.OutputFlag()),
 		Action: rescue,
 	}
 }

@@ -121,7 +121,7 @@ func (s *Service) queuesToRescue(
 
 	a.result.Topics = []string{}
 	matched := a.whole()
-	for t := range img.Queues() {
+	for t := range img.Topics() {
 		linked := t.Mirrored() && t.Mirror.Name == m.Name
 		if !patterns.Match(t.Name) || !(linked || isLeftBehind(img, m, t)) {
 			continue

@@ -309,10 +309,12 @@ func TestRuleM16TeamThatTheUserCannotSeeIsMissing(t *testing.T) {
 	first.change(meta.CreateTopic{
 		ID: meta.TopicID{1}, Name: "@shop@orders", Partitions: [][]int32{{first.node.Self()}},
 	})
-	setting, declaration := (&meta.Queue{VHost: "shop", Name: "jobs", Durable: true}).Config()
+	jobs := &meta.Queue{VHost: "shop", Name: "jobs", Durable: true}
+	configs := jobs.TopicConfigs()
+	setting, declaration := jobs.Config()
+	configs[setting] = declaration
 	first.change(meta.CreateTopic{
-		ID: meta.TopicID{2}, Name: "shop.jobs", Partitions: [][]int32{{first.node.Self()}},
-		Configs: map[string]string{setting: declaration, "message.timestamp.type": "LogAppendTime"},
+		ID: meta.TopicID{2}, Name: "shop.jobs", Partitions: [][]int32{{first.node.Self()}}, Configs: configs,
 	})
 
 	second.create(first.address, 1, config.MirrorAccepted, "security,revoked:.*")
