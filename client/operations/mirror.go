@@ -82,8 +82,7 @@ func DiagnoseMirror(m *api.Mirror, now time.Time, command func(string) string) (
 			"see what a new copy of a topic would delete: " + suggest("reset", "--topics", "TOPIC", "--dry-run"),
 			"or keep the copy and make it writable: " + suggest("failover", "--topics", "TOPIC"),
 		}
-		needsRescue := func(n api.MirrorNotice) bool { return strings.Contains(n.Reason, "mirror rescue") }
-		if slices.ContainsFunc(m.LeftOut, needsRescue) {
+		if NeedsRescue(m) {
 			next = slices.Insert(next, 0, "move the messages that only this cluster has: "+suggest("rescue"))
 		}
 		warn(fmt.Sprintf("%s has stopped copying %s.", name, humanize.Plural(m.Stopped, "partition")), next...)
@@ -249,4 +248,10 @@ func MirrorTopicLag(m *api.Mirror, t api.MirrorTopic) string {
 		return "-"
 	}
 	return fmt.Sprint(t.Lag)
+}
+
+// NeedsRescue reports whether a former primary has messages that were never copied.
+func NeedsRescue(m *api.Mirror) bool {
+	advises := func(n api.MirrorNotice) bool { return strings.Contains(n.Reason, "mirror rescue") }
+	return slices.ContainsFunc(m.LeftOut, advises)
 }

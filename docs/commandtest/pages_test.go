@@ -80,6 +80,17 @@ var fixtures = map[string]fixture{
 			`test "$(balsa consume orders --group billing --format '%o=%v ')" = '3=4 4=5 '`,
 		},
 	},
+	"mirror-queues.md": {
+		other: "east-1:9092",
+		setup: []string{
+			"balsa queue declare jobs --brokers east-1:9092",
+			"balsa mirror create primary --from east-1:9092 --wait -c mirror.metadata.refresh.interval.ms=200",
+			"balsa mirror failover primary --trial --yes",
+			"echo tea | balsa publish --queue jobs --brokers east-1:9092",
+			"balsa mirror reverse primary --wait",
+		},
+		after: []string{"balsa queue peek jobs | grep tea"},
+	},
 	"mirrors.md": {
 		other: "east-1:9092",
 		setup: []string{

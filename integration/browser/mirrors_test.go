@@ -37,6 +37,12 @@ func TestMirrors(t *testing.T) {
 	v.shows("#groups tbody", `^<i>billing\s+ready`)
 	v.page("mirror")
 
+	// Only a former primary with stranded messages has a button for this action.
+	v.open("/console/do/rescue-mirror?mirror=old")
+	v.ask()
+	v.shows(".question", "^Move 0 messages")
+	v.act()
+
 	v.click("Pause")
 	v.act()
 	c.shows("balsa mirror list", `old +paused`)

@@ -69,6 +69,9 @@ type MirrorPage struct {
 	Notes []MirrorNote `json:"notes"`
 }
 
+// NeedsRescue reports whether the page offers to rescue messages.
+func (p *MirrorPage) NeedsRescue() bool { return operations.NeedsRescue(&p.Status) }
+
 // MirrorNote says why a partition needs attention.
 type MirrorNote struct {
 	Topic     string `json:"topic"`
