@@ -57,7 +57,7 @@ var topicSettings = []*Setting{
 			"the log. If it is not set, the first message with keys from a RocketMQ client sets it to true.").any(),
 	declared("balsa.queue", "Marks the topic as an AMQP queue and holds its declaration as JSON: `{\"durable\":true}`. It is set when the topic is created and never changes."),
 	topicRow(QueuePaused, Boolean, "false",
-		"Whether a queue delivers no messages to consumers. `balsa queue pause` sets it. Other topics ignore it.").any(),
+		"Whether a queue delivers no messages. `balsa queue pause` sets it. Other topics ignore it.").any(),
 	topicRow(RestoreHold, String, HoldNone,
 		"Set by a restore, and removed by `balsa backup resume`. With `expiry`, records, tombstones, group offsets and "+
 			"an unused queue do not expire. With `all`, nothing is compacted, dropped, dead-lettered or forwarded "+

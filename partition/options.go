@@ -198,8 +198,8 @@ type Ledger interface {
 	Purged() int64
 }
 
-// Follower may be implemented by a Ledger whose partition can be mirrored. The ledger then also receives the gaps of its
-// log. The commands are not logged by themselves, so the same arguments must always give the same bytes.
+// Follower may be implemented by a Ledger whose partition can be mirrored. The ledger then also receives the gaps of
+// its log. The commands are not logged by themselves, so the same arguments must always give the same bytes.
 type Follower interface {
 	// Closed returns the command that is applied when a mirror closes the partition for clients.
 	Closed() []byte

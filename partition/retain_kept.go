@@ -24,8 +24,8 @@ type keptFrom struct {
 	since  time.Time
 }
 
-// KeepUnsettled makes retention on this replica keep the records that the Ledger needs now for a few more seconds, unless
-// the disk is nearly full. It wakes nothing.
+// KeepUnsettled makes retention on this replica keep the records that the Ledger needs now for a few more seconds,
+// unless the disk is nearly full. It wakes nothing.
 func (p *Partition) KeepUnsettled() {
 	k, now := &p.retention.kept, p.o.Now()
 	if newer := k.newer.Load(); newer == nil || now.Sub(newer.since) >= keptStep {

@@ -17,7 +17,9 @@ import (
 )
 
 func (s *Server) startMirrors(node *cluster.Node) {
-	o := mirror.Options{Node: node, Groups: s.groups, Queues: s.queues, Logger: loglevel.For(s.o.Logger, loglevel.Cluster)}
+	o := mirror.Options{
+		Node: node, Groups: s.groups, Queues: s.queues, Logger: loglevel.For(s.o.Logger, loglevel.Cluster),
+	}
 	if dial := s.env.Dial; dial != nil {
 		o.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return dial(ctx, address) }
 	}

@@ -38,7 +38,8 @@ func rescue(c *cli.Context) error {
 			queues += " (" + humanize.List(total.Topics, 5) + ")"
 		}
 		if with.DryRun {
-			return showResult(c, total, humanize.Plural(total.Left, "message")+" of "+queues+" would be moved to the source")
+			messages := humanize.Plural(total.Left, "message")
+			return showResult(c, total, messages+" of "+queues+" would be moved to the source")
 		}
 
 		// Each request works for a few seconds.

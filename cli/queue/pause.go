@@ -52,5 +52,6 @@ func pauseQueues(c *cli.Context, paused bool, status string) error {
 			done = append(done, result{name, status})
 		}
 	}
-	return errors.Join(append(errs, base.ShowLines(c, done, func(r result) string { return r.Name + ": " + r.Status }))...)
+	line := func(r result) string { return r.Name + ": " + r.Status }
+	return errors.Join(append(errs, base.ShowLines(c, done, line))...)
 }

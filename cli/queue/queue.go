@@ -63,7 +63,8 @@ Examples:
 				queues = append(queues, q)
 				rows = append(rows, []string{
 					q.Name, q.Type, base.OptionalNumber(q.Ready), base.OptionalNumber(q.Delayed),
-					base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest), q.StateText(),
+					base.OptionalNumber(q.Held), base.OptionalNumber(q.Consumers), base.AgeText(q.Oldest),
+					q.StateText(),
 				})
 			}
 			header := []string{"QUEUE", "TYPE", "READY", "DELAYED", "UNACKNOWLEDGED", "CONSUMERS", "OLDEST", "STATE"}

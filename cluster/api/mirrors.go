@@ -81,8 +81,8 @@ const (
 	// MirrorReset deletes copies, so that they are copied again (Topics, which is required). With Force it also deletes
 	// local topics that keep the mirror from copying the source's topics of the same name.
 	MirrorReset MirrorAction = "reset"
-	// MirrorRescue moves the messages that only a former primary has to its source, and resets their queues (Topics). It
-	// must be repeated until MirrorResult.Left is 0.
+	// MirrorRescue moves the messages that only a former primary has to its source, and resets their queues (Topics).
+	// It must be repeated until MirrorResult.Left is 0.
 	MirrorRescue MirrorAction = "rescue"
 	// MirrorDelete deletes the mirror (DeleteTopics). Promoted topics are always kept.
 	MirrorDelete MirrorAction = "delete"

@@ -43,8 +43,8 @@ var standbyQueues = []struct {
 // standbyLoad runs publishers and consumers in both clusters at all times, and checks these promises:
 //
 //   - A standby delivers nothing.
-//   - No confirmed message is lost by a planned switch, nor by a failover if it is older than the copy, nor by a failover
-//     and a rescue. That includes the messages that move between queues.
+//   - No confirmed message is lost by a planned switch, nor by a failover if it is older than the copy, nor by a
+//     failover and a rescue. That includes the messages that move between queues.
 //   - A message does not return if its acknowledgement was committed before a planned switch, or before the time of the
 //     copy that has failed over.
 //   - A message that the other cluster has delivered is marked as a redelivery.
@@ -83,7 +83,8 @@ func startStandbyLoad(t *testing.T, p *Pair) *standbyLoad {
 		testkit.Must(t, err)
 	}
 	testkit.Must(t, queuesOf(p.Source.Brokers[0]).Bind(l.ctx, queue.Binding{
-		VHost: vhost, Source: "amq.direct", Target: "keyed", Key: "keyed", Arguments: wire.Table{"x-record-key": "header:key"},
+		VHost: vhost, Source: "amq.direct", Target: "keyed", Key: "keyed",
+		Arguments: wire.Table{"x-record-key": "header:key"},
 	}, ""))
 
 	for _, c := range []*Cluster{p.Source, p.Target} {
@@ -170,8 +171,11 @@ func (l *standbyLoad) publish(c *Cluster) {
 		_, _ = s.Publish(vhost, &m, confirmer{s, func() { // a refusal leaves the message unconfirmed
 			l.locked(func() { sent.confirmed = time.Now() })
 			if q.name == "half" && number%2 == 0 {
-				commit := wire.Properties{Headers: wire.Table{message.HeaderHalfID: id, message.HeaderHalfDecision: message.Commit}}
-				_, _ = s.Publish(vhost, &message.Message{RoutingKey: q.name, Properties: commit.Append(nil)}, ignoreConfirms{}, 0)
+				commit := wire.Properties{Headers: wire.Table{
+					message.HeaderHalfID: id, message.HeaderHalfDecision: message.Commit,
+				}}
+				decision := &message.Message{RoutingKey: q.name, Properties: commit.Append(nil)}
+				_, _ = s.Publish(vhost, decision, ignoreConfirms{}, 0)
 			}
 		}}, 0)
 	}
@@ -212,7 +216,9 @@ func (l *standbyLoad) consume(c *Cluster, name string) {
 }
 
 // process checks and settles a delivery. It returns false if the consumer has stopped.
-func (l *standbyLoad) process(c *Cluster, s session, name string, consumer queue.Consumer, d queue.Delivery) (more bool) {
+func (l *standbyLoad) process(
+	c *Cluster, s session, name string, consumer queue.Consumer, d queue.Delivery,
+) (more bool) {
 	var m *standbyMessage
 	l.locked(func() { m = l.delivered(c, name, d) })
 	if m == nil || !l.wait(c.between(0, 1500*time.Millisecond)) || !s.answered() {

@@ -171,7 +171,8 @@ func (s *standbyScene) reverse() {
 func TestRuleM24IsolatedLeaderOffersNoLedger(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := startCluster(t, Options{Seed: 1, Brokers: 3, Policy: "fsync", Dir: tempDir(t)})
-		_, err := queuesOf(c.Brokers[0]).DeclareQueue(t.Context(), queue.Declare{VHost: vhost, Name: "jobs", Durable: true})
+		jobs := queue.Declare{VHost: vhost, Name: "jobs", Durable: true}
+		_, err := queuesOf(c.Brokers[0]).DeclareQueue(t.Context(), jobs)
 		testkit.Must(t, err)
 		_, err = queuesOf(c.Brokers[0]).Publish(vhost, &message.Message{RoutingKey: "jobs"}, ignoreConfirms{}, 0)
 		testkit.Must(t, err)

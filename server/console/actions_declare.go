@@ -43,8 +43,8 @@ func declareActions() []*action {
 			fields: []field{queueParam, vhostParam},
 		},
 		{
-			name: "resume-queue", section: "queues", title: "Resume a queue", verb: "Resume", prepare: pauseQueue(false),
-			fields: []field{queueParam, vhostParam},
+			name: "resume-queue", section: "queues", title: "Resume a queue", verb: "Resume",
+			prepare: pauseQueue(false), fields: []field{queueParam, vhostParam},
 		},
 		{
 			name: "delete-queue", section: "queues", title: "Delete a queue", verb: "Delete", danger: true, prepare: deleteQueue,
@@ -225,7 +225,8 @@ func pauseQueue(paused bool) func(*visit, url.Values) (*Change, error) {
 	command, says, done := "queue resume", "Deliver the messages of the queue %s%s again.", "Resumed the queue %s."
 	if paused {
 		command, done = "queue pause", "Paused the queue %s."
-		says = "Deliver no messages of the queue %s%s until it is resumed. It still accepts messages, and they can expire."
+		says = "Deliver no messages of the queue %s%s until it is resumed. " +
+			"It still accepts messages, and they can expire."
 	}
 	return func(v *visit, in url.Values) (*Change, error) {
 		vhost, name := vhostOf(in), in.Get("queue")

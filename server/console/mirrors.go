@@ -152,11 +152,8 @@ func mirrorActions() []*action {
 		},
 		{
 			name: "rescue-mirror", section: "operations", list: "mirrors", title: "Rescue messages", verb: "Rescue",
-			fields: []field{mirrorParam, topics},
-			prepare: changeMirror(api.MirrorRescue, "has moved the messages", func(name string, r *api.MirrorResult) string {
-				return fmt.Sprintf("Move %s that only this cluster has to the source of the mirror %s. Their queues "+
-					"are then copied again.", pluralText(int(r.Left), "message"), name)
-			}),
+			fields:  []field{mirrorParam, topics},
+			prepare: changeMirror(api.MirrorRescue, "has moved the messages", describeRescue),
 		},
 	}
 }
@@ -187,6 +184,11 @@ func describeFailover(name string, r *api.MirrorResult) string {
 		says += " This aborts " + pluralText(n, "open transaction") + "."
 	}
 	return says + describeGaps(r)
+}
+
+func describeRescue(name string, r *api.MirrorResult) string {
+	return fmt.Sprintf("Move %s that only this cluster has to the source of the mirror %s. Their queues are then "+
+		"copied again.", pluralText(int(r.Left), "message"), name)
 }
 
 // changeMirror returns the function that prepares an action on a mirror. The broker's dry run provides the preview.

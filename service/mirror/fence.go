@@ -69,8 +69,8 @@ func (s *Service) fenceHere(ctx context.Context, req api.MirrorReversal) (name s
 	return name, s.closeTopics(ctx, name, req)
 }
 
-// queuesToClose returns the keys of the queues that have failed over without their messages, so that consumers may still
-// empty them. A temporary queue has its consumers here.
+// queuesToClose returns the keys of the queues that have failed over without their messages, so that consumers may
+// still empty them. A temporary queue has its consumers here.
 func queuesToClose(img *meta.Image, req api.MirrorReversal) (keys []string) {
 	standby, linked := config.ResolveMirror(req.Defaults), map[meta.TopicID]bool{}
 	for _, topic := range req.Topics {
@@ -105,8 +105,8 @@ func awaitsReversal(img *meta.Image, m *meta.Mirror) bool {
 // isFenced reports whether the other cluster has failed over, and no reversal has followed.
 func isFenced(m *meta.Mirror) bool { return m.Phase.Copies() && owns(m, closedQueue) }
 
-// checkQueues refuses a new mirror that cannot copy the messages of its source's queues, unless the operator accepts that
-// a failover starts with empty ones. A source that does not list its queues is reported by the rounds.
+// checkQueues refuses a new mirror that cannot copy the messages of its source's queues, unless the operator accepts
+// that a failover starts with empty ones. A source that does not list its queues is reported by the rounds.
 func checkQueues(ctx context.Context, src *source, img *meta.Image, m api.NewMirror) error {
 	if m.WithoutMessages || !src.balsa || src.hasLedgers(ctx, img) {
 		return nil

@@ -82,8 +82,8 @@ func deadLetterQueues(img *meta.Image) map[string]bool {
 	return dead
 }
 
-// findMessages lists the queues of a Balsa source that have no link and are not empty. It must follow the reading of the
-// groups, because a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
+// findMessages lists the queues of a Balsa source that have no link and are not empty. It must follow the reading of
+// the groups, because a RocketMQ consumer commits an offset after it has sent the message to its queue of retries.
 func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) error {
 	img, unlinked := w.node.Image(), false
 	for name, from := range r.source {
@@ -118,8 +118,9 @@ func (w *worker) findMessages(ctx context.Context, r *round, m *meta.Mirror) err
 			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, which are copied after "+
 				"`balsa mirror rescue %s`", q.Name, w.name))
 		case r.ledgers != nil && r.selects(q.Topic) && img.Topic(q.Topic) != nil:
-			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, and this cluster has its own "+
-				"queue of that name. Replace it with `balsa mirror reset %s --topics %s --force`", q.Name, w.name, only(q.Topic)))
+			r.leaveOut(api.NoticeMessages, q.Topic, fmt.Sprintf("queue %.200q has messages, and this cluster has "+
+				"its own queue of that name. Replace it with `balsa mirror reset %s --topics %s --force`",
+				q.Name, w.name, only(q.Topic)))
 		default:
 			r.leaveOut(api.NoticeMessages, q.Topic,
 				fmt.Sprintf("queue %.200q has messages, which stay in the source and can be consumed there", q.Name))
@@ -158,7 +159,8 @@ func (w *worker) checkUnlistedQueues(ctx context.Context, r *round, listed map[s
 	img := w.node.Image()
 	var names []string
 	for name := range r.source {
-		if t := img.Topic(name); t != nil && t.HasLedger() && !listed[name] && r.selects(name) && !r.isLinked(t, w.name) {
+		t := img.Topic(name)
+		if t != nil && t.HasLedger() && !listed[name] && r.selects(name) && !r.isLinked(t, w.name) {
 			names = append(names, name)
 		}
 	}

@@ -56,8 +56,8 @@ func (r *round) laggards(img *meta.Image, mirror string, progress progressMap) l
 	return late
 }
 
-// missedUnsettled reports whether the source has deleted messages of a queue before they were copied, although they were
-// not settled in this round. They may have moved to a queue whose end the round has read too early.
+// missedUnsettled reports whether the source has deleted messages of a queue before they were copied, although they
+// were not settled in this round. They may have moved to a queue whose end the round has read too early.
 func (r *round) missedUnsettled(t *meta.Topic, p int32, at *progress) bool {
 	start, end := r.ledgerOf(t, p).Start, r.copies[t.ID].ends[p]
 	return !at.IsStopped() && slices.ContainsFunc(at.Gaps, func(g api.OffsetRange) bool {
@@ -125,7 +125,8 @@ func (w *worker) copyLedgers(ctx context.Context, r *round, progress progressMap
 				stale[id] = true
 			default:
 				digests[p] = wanted.Digest // if the change fails, the next round notices that
-				changes[leader.Node] = append(changes[leader.Node], ledgerChange{id[:], p, t.Mirror.Generation, wanted.Image})
+				change := ledgerChange{id[:], p, t.Mirror.Generation, wanted.Image}
+				changes[leader.Node] = append(changes[leader.Node], change)
 			}
 		}
 		w.topics[id].digests = digests
@@ -135,8 +136,8 @@ func (w *worker) copyLedgers(ctx context.Context, r *round, progress progressMap
 	return stale, cmp.Or(err, w.deleteQueues(ctx, r, late, stale))
 }
 
-// deleteQueues deletes the copies of the queues that the source has deleted. It adds them to stale if they must wait, or
-// have a successor.
+// deleteQueues deletes the copies of the queues that the source has deleted. It adds them to stale if they must wait,
+// or have a successor.
 func (w *worker) deleteQueues(ctx context.Context, r *round, late laggards, stale map[meta.TopicID]bool) error {
 	// A successor is copied only after this deletion, so it must not delay it.
 	img, others := w.node.Image(), laggards{topics: map[meta.TopicID]bool{}}

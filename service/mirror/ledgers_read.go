@@ -17,8 +17,8 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
-// This file reads the ledgers of the source's queues. That is the first step of a round, because the topics and the ends
-// that it reads later must cover whatever was made of a settled message (rule M23).
+// This file reads the ledgers of the source's queues. That is the first step of a round, because the topics and the
+// ends that it reads later must cover whatever was made of a settled message (rule M23).
 
 // replaceEvery is how often a standby tries to replace a queue that an earlier version has copied without messages.
 const replaceEvery = time.Minute
@@ -60,7 +60,8 @@ func (w *worker) readLedgers(ctx context.Context, r *round, m *meta.Mirror) erro
 		for _, q := range read.Queues {
 			id := meta.TopicIDOf(q.ID)
 			omitted, arrived := mergeLedgers(ledgers, id, q.Ledgers, req.Known[q.Topic])
-			if images += arrived; omitted {
+			images += arrived
+			if omitted {
 				req.Only = append(req.Only, q.Topic)
 				req.Known[q.Topic] = heldDigests(ledgers[id], req.Known[q.Topic])
 			}
@@ -99,8 +100,8 @@ func (w *worker) ledgerRequest(img *meta.Image, m *meta.Mirror) api.MirrorLedger
 	return req
 }
 
-// followsLedger reports whether a topic is a queue that this mirror keeps equal to the source's. It is false for a queue
-// that has stopped with messages of its own.
+// followsLedger reports whether a topic is a queue that this mirror keeps equal to the source's. It is false for a
+// queue that has stopped with messages of its own.
 func (w *worker) followsLedger(t *meta.Topic) bool {
 	return t.HasLedger() && t.Mirrored() && t.Mirror.Name == w.name &&
 		(t.Mirror.Stopped == "" || strings.HasPrefix(t.Mirror.Stopped, sourceChanged))
@@ -172,7 +173,9 @@ func (w *worker) replaceQueues(ctx context.Context, r *round) error {
 	}
 
 	var err error
-	maps.DeleteFunc(w.refusedReplacing, func(_ meta.TopicID, at time.Time) bool { return r.began.Sub(at) >= replaceEvery })
+	maps.DeleteFunc(w.refusedReplacing, func(_ meta.TopicID, at time.Time) bool {
+		return r.began.Sub(at) >= replaceEvery
+	})
 	for key, t := range queuesOf(img) {
 		_, waits := w.refusedReplacing[t.ID]
 		ours := owns(m, key) || isLeftBehind(img, m, t)

@@ -71,7 +71,8 @@ func (s *Service) Ledgers(ctx context.Context, req api.MirrorLedgerRequest) (*ap
 	leased, img := s.node.Lease.Leased(), s.node.Image()
 	if !img.MirrorsQueues() {
 		return nil, &meta.Error{
-			Code: kerr.ResourceNotFound.Code, Message: "the ledgers of queues can be read only after the cluster's upgrade",
+			Code:    kerr.ResourceNotFound.Code,
+			Message: "the ledgers of queues can be read only after the cluster's upgrade",
 		}
 	}
 	if !leased {

@@ -175,7 +175,8 @@ func TestRuleM22StandbyNeitherExpiresNorDeadLetters(t *testing.T) {
 	second.awaitComplete()
 
 	// Both messages exceed a limit that only the standby has.
-	second.manage(http.MethodPut, object{"pattern": "jobs", "definition": object{"max-length": 0}}, "policies", "/", "none")
+	policy := object{"pattern": "jobs", "definition": object{"max-length": 0}}
+	second.manage(http.MethodPut, policy, "policies", "/", "none")
 	second.awaitRound()
 	second.awaitMessages("jobs", 2)
 	second.manage(http.MethodDelete, nil, "policies", "/", "none")

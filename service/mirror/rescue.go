@@ -17,9 +17,9 @@ import (
 )
 
 // After a failover, the former primary may have messages that were never copied. Its queues then stop, because their
-// offsets have other messages in the new primary. A rescue publishes the unsettled ones there, and resets the queue. The
-// field Ends of the link is the offset from which messages are left, so an interrupted rescue repeats one step at most.
-// A queue of which the other cluster had no copy has no link, so each step removes its messages instead.
+// offsets have other messages in the new primary. A rescue publishes the unsettled ones there, and resets the queue.
+// The field Ends of the link is the offset from which messages are left, so an interrupted rescue repeats one step at
+// most. A queue of which the other cluster had no copy has no link, so each step removes its messages instead.
 
 const (
 	// rescueTime is how long one request moves messages.
@@ -28,7 +28,8 @@ const (
 	rescueBytes = 4 << 20
 )
 
-// hasStranded reports whether a topic is a queue of a former primary that has stopped, and may have messages of its own.
+// hasStranded reports whether a topic is a queue of a former primary that has stopped, and may have messages of its
+// own.
 func hasStranded(t *meta.Topic) bool {
 	return t.HasLedger() && t.Mirrored() && t.Mirror.Adopted && t.Mirror.Stopped != "" &&
 		t.Mirror.Phase == meta.MirrorCopying
@@ -52,7 +53,8 @@ func rescuedUpTo(t *meta.Topic, p int32) int64 {
 	return endOf(t.Mirror.Ends, p)
 }
 
-// rescue moves the messages that only this cluster has to the source. It must be repeated while the result has some left.
+// rescue moves the messages that only this cluster has to the source. It must be repeated while the result has some
+// left.
 func (s *Service) rescue(ctx context.Context, a *action) error {
 	if !s.rescuing.TryLock() {
 		return errors.New("another rescue is running")
@@ -126,7 +128,8 @@ func (s *Service) queuesToRescue(
 		if !patterns.Match(t.Name) || !(linked || isLeftBehind(img, m, t)) {
 			continue
 		}
-		if matched = true; linked && !hasStranded(t) {
+		matched = true
+		if linked && !hasStranded(t) {
 			continue
 		}
 		messages, err := s.countStranded(ctx, t)

@@ -277,8 +277,8 @@ func divergence(t *meta.Topic, copied []int64, progress progressMap) string {
 		return ""
 	}
 	if t.HasLedger() {
-		return fmt.Sprintf("the other cluster lacks messages of %s; `balsa mirror rescue %s` moves those that were not "+
-			"consumed", someNames("partition", ranges), t.Mirror.Name)
+		return fmt.Sprintf("the other cluster lacks messages of %s; `balsa mirror rescue %s` moves those that "+
+			"were not consumed", someNames("partition", ranges), t.Mirror.Name)
 	}
 	return fmt.Sprintf("the other cluster lacks records of %s; save them before the topic is reset",
 		someNames("partition", ranges))

@@ -226,7 +226,8 @@ func (s *Service) TeamTopics(since uint64) *api.MirrorTeamTopics {
 		return out
 	}
 	for t := range img.Topics() {
-		elsewhere := meta.QualifierOf(t.Name) != meta.DefaultVHost || (t.Queue != nil && t.Queue.VHost != meta.DefaultVHost)
+		elsewhere := meta.QualifierOf(t.Name) != meta.DefaultVHost ||
+			(t.Queue != nil && t.Queue.VHost != meta.DefaultVHost)
 		if elsewhere && !t.Temporary() {
 			out.Topics = append(out.Topics, t.Name)
 		}
@@ -267,8 +268,9 @@ func withKnownTopics(hidden []api.MirrorNotice, known []string) []api.MirrorNoti
 	for i, n := range notices {
 		if _, exists := slices.BinarySearch(known, n.Name); exists {
 			notices[i].Kind = api.NoticeTopic
-			notices[i].Reason = "it belongs to a team or another virtual host, which a permission for all topics does " +
-				"not cover. Allow the source's user READ and DESCRIBE_CONFIGS in that virtual host, or exclude the topic"
+			notices[i].Reason = "it belongs to a team or another virtual host, which a permission for all " +
+				"topics does not cover. Allow the source's user READ and DESCRIBE_CONFIGS in that virtual host, or " +
+				"exclude the topic"
 		}
 	}
 	return notices

@@ -33,7 +33,8 @@ func (s *Service) Verification(
 	var partitions []verify.Partition
 	progress := s.gather(ctx, name)
 	for t := range img.MirrorTopics(name) {
-		if (topics != "" && !patterns.Match(t.Name)) || t.HasLedger() { // the logs of a queue differ in settled messages
+		// The logs of a queue differ in settled messages.
+		if (topics != "" && !patterns.Match(t.Name)) || t.HasLedger() {
 			continue
 		}
 		switch t.Mirror.Phase {

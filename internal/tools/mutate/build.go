@@ -70,7 +70,8 @@ func compileTests(ctx context.Context, root, pkg string) (*testBuild, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &testBuild{root: root, pkg: pkg, gcflags: fmt.Sprintf("-gcflags=%s/...=%s", bytes.TrimSpace(module), compilerFlags)}
+	gcflags := fmt.Sprintf("-gcflags=%s/...=%s", bytes.TrimSpace(module), compilerFlags)
+	b := &testBuild{root: root, pkg: pkg, gcflags: gcflags}
 	out, err := goCommand(ctx, root, "list", "-export", "-test", "-deps", "-trimpath", b.gcflags,
 		"-json=ImportPath,Dir,Export,DefaultGODEBUG,GoFiles,Module", "./"+pkg)
 	if err != nil {

@@ -287,7 +287,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 23, "a removal waits for the arrival", "service/mirror",
-		"case at == nil, !led, held(t), wanted.Image == nil:", "case at == nil, !led, held == nil, wanted.Image == nil:",
+		"!led, held(t), wanted.Image == nil:", "!led, held == nil, wanted.Image == nil:",
 		"service/mirror", "TestRuleM23MessageStaysUntilItsDeadLetterHasArrived",
 	},
 	{

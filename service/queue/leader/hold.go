@@ -91,7 +91,8 @@ func (s *Leaders) followHolds(img *meta.Image) {
 		}
 		// A queue that is not loaded has no options to forget. Only a changed hold can make work due in it.
 		old := change.Old
-		changed := old.Hold() != t.Hold() || (old != nil && (old.Mirrored() != t.Mirrored() || old.Paused() != t.Paused()))
+		changed := old.Hold() != t.Hold() ||
+			(old != nil && (old.Mirrored() != t.Mirrored() || old.Paused() != t.Paused()))
 		find := s.registered
 		if changed {
 			find = s.LeadershipOf
@@ -103,8 +104,8 @@ func (s *Leaders) followHolds(img *meta.Image) {
 			}
 			// A queue may have been restored and resumed since the last call.
 			limits := l.maintenance.limits.Load()
-			outdated := limits != nil && limits.OnHold != (t.OnHold() || t.Mirrored())
-			outdated = outdated || (limits != nil && (limits.Ledger[ledger.Paused] != 0) != (t.Paused() || t.Mirrored()))
+			outdated := limits != nil && (limits.OnHold != (t.OnHold() || t.Mirrored()) ||
+				(limits.Ledger[ledger.Paused] != 0) != (t.Paused() || t.Mirrored()))
 			if outdated || changed {
 				s.Go(l.forgetOptions)
 			}

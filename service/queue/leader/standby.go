@@ -77,8 +77,9 @@ type knownImage struct {
 	digest  ledger.Digest
 }
 
-// Image returns the state of the ledger, with the bytes of its image if the function wanted accepts the digest. It wakes
-// nothing, and does not check that this broker is still the leader. It takes time and memory in proportion to the ledger.
+// Image returns the state of the ledger, with the bytes of its image if the function wanted accepts the digest. It
+// wakes nothing, and does not check that this broker is still the leader. It takes time and memory in proportion to the
+// ledger.
 func (l *Leadership) Image(wanted func(ledger.Digest) bool) (out LedgerImage) {
 	l.log.KeepUnsettled()
 

@@ -117,8 +117,8 @@ const (
 const (
 	StandbyOff = 0 // the ledger has the last state of its source
 	StandbyOn  = 1 // all sessions end, and the records change only with the frames of Image.ChangeTo
-	// StandbyFailedOver is StandbyOff after the loss of the source. All records count as redelivered, and those that are
-	// not admitted yet need admission.
+	// StandbyFailedOver is StandbyOff after the loss of the source. All records count as redelivered, and those that
+	// are not admitted yet need admission.
 	StandbyFailedOver = 2
 )
 

@@ -14,7 +14,8 @@ import (
 //
 //	image:   version (1 byte), header, entries
 //	header:  next, redelivered below, purged, needs admission (1 byte), the periods of TTL as in a snapshot
-//	entries: count; for each, by offset: offset - the previous offset, the record as in a snapshot, flags (1 byte: 1 due,
+//	entries: count; for each, by offset: offset - the previous offset, the record as in a snapshot, flags (1 byte: 1
+//	due,
 //	         2 key, 4 annotations, 8 blocked), then the flagged fields: due ±, key, annotations
 const (
 	imageVersion = 1
@@ -72,7 +73,8 @@ type imageEntry struct {
 func (l *Ledger) Image() *Image {
 	m := &Image{
 		header:  header{l.next, l.redeliveredBelow, l.purged, l.needsAdmission, l.ttls},
-		entries: make([]imageEntry, 0, l.unacked+l.pending()), annotations: map[int64]Annotations{}, unwritten: l.end == 0,
+		entries: make([]imageEntry, 0, l.unacked+l.pending()), annotations: map[int64]Annotations{},
+		unwritten: l.end == 0,
 	}
 	add := func(r record, due int64) bool {
 		r.mark &^= immediate
@@ -80,7 +82,9 @@ func (l *Ledger) Image() *Image {
 		return true
 	}
 
-	l.eachHolder(func(_ Consumer, c *consumer) { c.unacked.each(0, func(d *delivery) bool { return add(d.record, 0) }) })
+	l.eachHolder(func(_ Consumer, c *consumer) {
+		c.unacked.each(0, func(d *delivery) bool { return add(d.record, 0) })
+	})
 	l.ready.each(func(r *pendingRecord) bool { return add(r.record, 0) })
 	l.delayed.each(func(r *pendingRecord) bool { return add(r.record, r.due) })
 	for key, list := range l.keys.blocked {
@@ -127,7 +131,8 @@ func (w *writer) entries(list []imageEntry, annotations map[int64]Annotations) {
 
 		a := annotations[e.offset]
 		w.b = append(w.b,
-			flag(e.due != 0, entryDue)|flag(e.key != 0, entryKey)|flag(a != nil, entryAnnotations)|flag(e.blocked, entryBlocked))
+			flag(e.due != 0, entryDue)|flag(e.key != 0, entryKey)|flag(a != nil, entryAnnotations)|
+				flag(e.blocked, entryBlocked))
 		if e.due != 0 {
 			w.signed(e.due)
 		}

@@ -89,7 +89,8 @@ func (k *keys) unblock(key uint64, offset int64) {
 		return
 	}
 	k.waiting--
-	if list := k.blocked[key]; i == 0 { // the usual case, which must not move the others
+	list := k.blocked[key]
+	if i == 0 { // the usual case, which must not move the others
 		k.blocked[key] = list[1:]
 	} else {
 		k.blocked[key] = slices.Delete(list, i, i+1)

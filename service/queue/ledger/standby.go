@@ -97,8 +97,8 @@ func (l *Ledger) Gap(end int64) {
 }
 
 // ChangeTo returns the frame that replaces the records of a standby with those of another cluster's image. The receiver
-// is the standby's own image, from is the result of Copied, and end is that of End, all from one moment. The frame has no
-// effect if the standby has received another image since then.
+// is the standby's own image, from is the result of Copied, and end is that of End, all from one moment. The frame has
+// no effect if the standby has received another image since then.
 func (m *Image) ChangeTo(encoded []byte, from Digest, end int64) (frame []byte, err error) {
 	next, err := decodeImage(encoded, end)
 	if err != nil {
@@ -116,7 +116,8 @@ func (m *Image) ChangeTo(encoded []byte, from Digest, end int64) (frame []byte, 
 		case len(old) == 0 || wanted[0].offset < old[0].offset:
 			added, wanted = append(added, wanted[0]), wanted[1:]
 		default:
-			if offset := old[0].offset; old[0] != wanted[0] || !maps.Equal(m.annotations[offset], next.annotations[offset]) {
+			offset := old[0].offset
+			if old[0] != wanted[0] || !maps.Equal(m.annotations[offset], next.annotations[offset]) {
 				removed = append(removed, old[0])
 				added = append(added, wanted[0])
 			}
@@ -188,7 +189,8 @@ func (l *Ledger) removeEntries(list []imageEntry) {
 		}
 	}
 
-	if held := &l.republisher.unacked; len(dead) > 0 {
+	if len(dead) > 0 {
+		held := &l.republisher.unacked
 		for i := held.head; i < len(held.list); i++ {
 			if dead[held.list[i].offset] {
 				held.end(i)

@@ -83,7 +83,8 @@ func TestRuleM22StandbyHasExactlyTheLastImage(t *testing.T) {
 				earlier = change
 			}
 			if got := standby.Image(); image != nil && !sameRecords(t, got, image, standby.End()) {
-				t.Fatalf("seed %d, step %d: after %+v, the standby has the records %+v", seed, step, commands, got.entries)
+				t.Fatalf("seed %d, step %d: after %+v, the standby has the records %+v",
+					seed, step, commands, got.entries)
 			}
 		}
 	}
@@ -146,7 +147,8 @@ func TestRuleM25FailoverMarksAndAdmitsAllRecords(t *testing.T) {
 	apply(t, l, Command{Kind: Admit, Admitted: []Admission{{N: 1, Due: 1 << 50}, {N: 1}}})
 	l.Extend(3)
 	if l.Unacked() != 2 || l.Delayed() != 1 {
-		t.Errorf("%d records are delivered and %d delayed, want 2 and 1: new ones need no admission", l.Unacked(), l.Delayed())
+		t.Errorf("%d records are delivered and %d delayed, want 2 and 1: new ones need no admission",
+			l.Unacked(), l.Delayed())
 	}
 }
 
