@@ -64,7 +64,7 @@ func (b *broker) delivers(queue, want string) {
 	b.t.Helper()
 	c := b.channel()
 	var got []string
-	for range strings.Fields(want) {
+	for range strings.FieldsSeq(want) {
 		d := b.take(c, queue)
 		testkit.Must(b.t, d.Ack(false))
 		got = append(got, string(d.Body)+map[bool]string{true: "*"}[d.Redelivered])

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 )
 
@@ -92,9 +93,7 @@ func (l *Ledger) Image() *Image {
 			m.entries = append(m.entries, imageEntry{record: r.record, due: r.due, key: key, blocked: true})
 		}
 	}
-	for offset, a := range l.annotated.byOffset {
-		m.annotations[offset] = a
-	}
+	maps.Copy(m.annotations, l.annotated.byOffset)
 	return m
 }
 
