@@ -262,7 +262,7 @@ var ofMirrors = []removal{
 	},
 	{
 		mi + 20, "a failover closes the source", "service/mirror",
-		"c.Own = append(c.Own, fenceDue)", "",
+		"append(c.Own, fenceDue), false", "c.Own, false",
 		"service/mirror", "TestRuleM20FailoverClosesTheSource",
 	},
 	{
