@@ -64,18 +64,31 @@ func read(t *testing.T, path string) []byte {
 }
 
 // writeLog writes a random log, and the ledgers that it gives. An entry is its records, the size of its frame, and the
-// frame.
+// frame. The ledger is a standby for the first half of the log, and then fails over.
 func writeLog(t *testing.T, path string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(5, 5))
-	l, n := New(), newNaive()
+	l, source, n := New(), New(), newNaive()
 	n.more, n.links = true, true
 	var log, states []byte
 	for entry := range 40 * stateEvery {
 		records, frame := r.Int64N(5)*r.Int64N(2), []byte(nil)
-		if records > 0 {
+		role := map[int]Command{
+			0: set(Standby, StandbyOn), 20 * stateEvery: set(Standby, StandbyFailedOver),
+			30 * stateEvery: set(Paused, 1), 33 * stateEvery: set(Paused, 0),
+		}
+		if c, changes := role[entry]; changes {
+			records = 0
+			frame, _ = l.AppendFrame(nil, n.time, []Command{c})
+			if _, err := l.Apply(frame); err != nil {
+				t.Fatal(err)
+			}
+		} else if records > 0 {
 			n.extend(records)
 			l.Extend(n.end)
+			source.Extend(n.end)
+		} else if l.Standby() && r.IntN(4) == 0 {
+			frame = follow(t, l, source)
 		} else {
 			var commands []Command
 			for range r.IntN(4) {
@@ -84,8 +97,10 @@ func writeLog(t *testing.T, path string) {
 			time := n.time + r.Int64N(5)
 			frame, _ = l.AppendFrame(nil, time, commands)
 			n.apply(time, commands)
-			if _, err := l.Apply(frame); err != nil {
-				t.Fatal(err)
+			for _, each := range []*Ledger{l, source} {
+				if _, err := each.Apply(frame); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
 		log = binary.AppendUvarint(log, uint64(records))
