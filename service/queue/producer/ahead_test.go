@@ -180,6 +180,28 @@ func TestRuleQ7BatchesWhoseAnswersAreLostAreStoredOnce(t *testing.T) {
 	})
 }
 
+// It does not matter whether a deleted queue had a message, so no publisher must lose its connection over that.
+func TestBatchesAheadOfADeletedQueueAreConfirmed(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		q := newDistantQueue(t, nil)
+		network, leader := testbed.Network(t), q.brokers[1]
+		network.Cut(leader.IP, q.gateway.IP)
+		q.publishBacklog(fullBatches(4)...)
+		time.Sleep(5 * roundTrip)
+		network.Reset(leader.IP, q.gateway.IP)
+
+		_, err := q.brokers[2].DeleteQueue(t.Context(), "/", "q", "", false, false)
+		testkit.Must(t, err)
+		network.Heal(leader.IP, q.gateway.IP)
+		q.awaitOutcomes()
+		for number, err := range q.heard.Errs {
+			if err != nil {
+				t.Errorf("message %d has the outcome %v, want a confirm", number, err)
+			}
+		}
+	})
+}
+
 // With resets, cuts, transfers of the leadership and failovers during a stream of full batches:
 //   - every message is confirmed;
 //   - the log has each confirmed message once, in the order of publishing, and no other;

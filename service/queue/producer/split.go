@@ -62,14 +62,15 @@ func (p *producer) sendInParts(out *batch) {
 
 // finish reports the outcome of a batch to its publishers, or routes the batch again if its queue was deleted.
 func (p *producer) finish(out *batch, err error) {
-	if errors.Is(err, rpc.ErrDeleted) {
+	uncertain := errors.Is(err, rpc.ErrUnknownOutcome)
+	if errors.Is(err, rpc.ErrDeleted) || (uncertain && p.s.Node.Image().TopicByID(p.key.Topic) == nil) {
 		p.reroute(out)
 		return
 	}
 	if err == nil && out.flags&rpc.FlagWantsOffset != 0 {
 		out.reportOffsets(p.key.Partition)
 	}
-	if err != nil && !errors.Is(err, rpc.ErrUnknownOutcome) {
+	if err != nil && !uncertain {
 		p.countRefused(out, err)
 	}
 	out.confirm(err)
