@@ -20,6 +20,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/calls"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/wire"
+	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 	"github.com/balsa-broker/balsa/service/mirror/fetcher"
 	"github.com/balsa-broker/balsa/service/queue"
@@ -52,7 +53,7 @@ type Service struct {
 	// closing counts the first steps of reversals that are in progress in this cluster, the former source.
 	closing atomic.Int32
 	// switching is held while a reversal has closed the source, but is not in this cluster's metadata yet.
-	switching sync.Mutex
+	switching iolock.Mutex
 	rescuing  sync.Mutex // held during a rescue, because two would both move the same messages
 
 	mu      sync.Mutex         // guards workers
