@@ -103,7 +103,15 @@ func (s *standbyScene) startFaults(phase uint64) (end func()) {
 	var nemeses []*Nemesis
 	for i, c := range []*Cluster{s.Source, s.Target} {
 		faults := Schedule(s.plan.Seed*4+phase*2+uint64(i), 3, "fsync", faultTime, s.plan.MeanGap, s.plan.MeanFor)
-		faults = slices.DeleteFunc(faults, func(f Fault) bool { return f.Kind == Delete })
+
+		// Due times and TTLs follow the clocks of the majority, so only one may be wrong.
+		skews := 0
+		faults = slices.DeleteFunc(faults, func(f Fault) bool {
+			if f.Kind == Skew {
+				skews++
+			}
+			return f.Kind == Delete || (f.Kind == Skew && skews > 1)
+		})
 		nemeses = append(nemeses, c.StartNemesis(c.newLoad(c.any().Image().Queue(vhost, "plain"), 0), faults))
 	}
 	disturbed := make(chan struct{})
