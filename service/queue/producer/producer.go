@@ -363,10 +363,13 @@ func (p *producer) sendAttempts(out *batch) error {
 	defer watch.stop()
 
 	flags := out.flags | rpc.FlagSplittable
-	pause := host.Backoff()
+	pause, link := host.Backoff(), p.mirrorGeneration()
 	for {
 		if err := p.s.Ctx.Err(); err != nil {
 			return host.ErrStopping
+		}
+		if out.uncertain && p.mirrorGeneration() != link {
+			return errForgotten
 		}
 		if !p.ensureID() {
 			_ = p.s.Sleep(pause.Next())
@@ -411,6 +414,18 @@ func (p *producer) sendAttempts(out *batch) error {
 		}
 		_ = p.s.Sleep(pause.Next())
 	}
+}
+
+// errForgotten ends the attempts of a batch that its partition might store a second time, because a switch of clusters
+// makes it forget all producers (rule M11).
+var errForgotten = errors.New("a mirror has closed the queue meanwhile")
+
+// mirrorGeneration changes whenever a mirror closes the producer's topic.
+func (p *producer) mirrorGeneration() uint64 {
+	if t := p.s.Node.Image().TopicByID(p.key.Topic); t != nil && t.Mirror != nil {
+		return t.Mirror.Generation
+	}
+	return 0
 }
 
 // requestHead is the size of an append request without its batch.
