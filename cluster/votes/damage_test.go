@@ -250,7 +250,8 @@ func TestTornTransaction(t *testing.T) {
 			// Such a disk may lose whole transactions. The checksum detects a torn transaction of a few sectors, unless
 			// only the sector with the checksum's end is new.
 		default:
-			t.Fatalf("round %d: neither the old votes nor the new ones", round)
+			t.Fatalf("round %d (lying %t, meta %t, whole %t): the votes are\n%q, but were\n%q and became\n%q",
+				round, lying, meta, whole, c, old, now)
 		}
 		testkit.Must(t, got.Close())
 	}

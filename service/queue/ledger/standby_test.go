@@ -145,6 +145,12 @@ func TestRuleM25FailoverMarksAndAdmitsAllRecords(t *testing.T) {
 		t.Fatalf("%v are delivered without admission", list)
 	}
 	apply(t, l, Command{Kind: Admit, Admitted: []Admission{{N: 1, Due: 1 << 50}, {N: 1}}})
+	l.EachUnacked(Consumer{Session{Broker: 9, Number: 1}, 1}, 0, func(d Delivery) bool {
+		if d.Count != 2 {
+			t.Errorf("a record behind the image is delivered as %+v, want a redelivery", d)
+		}
+		return true
+	})
 	l.Extend(3)
 	if l.Unacked() != 2 || l.Delayed() != 1 {
 		t.Errorf("%d records are delivered and %d delayed, want 2 and 1: new ones need no admission",
