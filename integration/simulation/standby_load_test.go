@@ -295,7 +295,9 @@ func (l *standbyLoad) rescue() { l.locked(func() { l.rescued, l.draining = true,
 func (l *standbyLoad) drain(before time.Time) {
 	l.t.Helper()
 	l.locked(func() { l.draining = true })
-	testkit.Must(l.t, l.primary.wait(recoveryLimit, func() (err error) {
+
+	// A message expires late if the clock of the leader that has stored it was ahead.
+	testkit.Must(l.t, l.primary.wait(recoveryLimit+longestSkew, func() (err error) {
 		l.locked(func() {
 			var missing []string
 			for number, m := range l.messages {
