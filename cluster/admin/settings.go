@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -164,9 +163,8 @@ func (r SettingsRules) topicCommand(
 		r.Image.CheckEndpoints(t.Name, next),
 		validateTiering(next, r.Remote),
 	)
-	pauses := config.IsPaused(next) != config.IsPaused(t.Configs)
-	if err == nil && pauses && r.Image.Feature(meta.FeatureBalsa) < meta.StandbyLevel {
-		err = fmt.Errorf("%s needs balsa.version %d: finish the upgrade first", config.QueuePaused, meta.StandbyLevel)
+	if err == nil && config.IsPaused(next) != config.IsPaused(t.Configs) {
+		err = r.Image.NeedsLevel(meta.StandbyLevel, "Paused queues")
 	}
 	everywhere = config.SchemaRulesOf(next) != t.Schema ||
 		next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
