@@ -13,6 +13,8 @@ import (
 	"slices"
 	"testing"
 
+	bolt "go.etcd.io/bbolt"
+
 	"github.com/balsa-broker/balsa/internal/testkit"
 )
 
@@ -257,5 +259,74 @@ func TestTornTransaction(t *testing.T) {
 	}
 	if len(seen) != 3 {
 		t.Fatalf("not every outcome was met: %v", seen)
+	}
+}
+
+// A stale page can hold older terms of two replicas. Their FNV hashes then differ by small multiples of one prime, which
+// cancel in a sum about once in a hundred times.
+func TestTermsWhoseHashesCancelAreDamage(t *testing.T) {
+	file, _ := votedFile(t, 2)
+	entry := func(id, term uint64) (key, value []byte) {
+		return append(binary.BigEndian.AppendUint64(nil, id), keyCurrentTerm...), binary.BigEndian.AppendUint64(nil, term)
+	}
+	sum := func(first, second uint64) uint64 { return hash(entry(1, first)) + hash(entry(2, second)) }
+
+	tried := 0
+	for first := range uint64(8) {
+		for second := range uint64(8) {
+			if first == 2 || sum(first, second) != sum(2, 2) {
+				continue
+			}
+			changed := bytes.ReplaceAll(file, slices.Concat(entry(1, 2)), slices.Concat(entry(1, first)))
+			changed = bytes.ReplaceAll(changed, slices.Concat(entry(2, 2)), slices.Concat(entry(2, second)))
+			s, err := reopen(t, filepath.Join(t.TempDir(), "votes"), changed)
+			if !errors.Is(err, ErrDamaged) {
+				_ = s.Close()
+				t.Fatalf("the terms 2 and 2 became %d and %d, and Open returned %v instead of ErrDamaged", first, second, err)
+			}
+			tried++
+		}
+	}
+	if tried == 0 {
+		t.Fatal("no pair of terms has the same sum of hashes")
+	}
+}
+
+// After a downgrade, a release that does not know the digest changes the votes and leaves the digest as it is.
+func TestFileOpensAfterAReleaseWithoutTheDigest(t *testing.T) {
+	file, holds := votedFile(t, 2)
+	path := filepath.Join(t.TempDir(), "votes")
+	testkit.Must(t, os.WriteFile(path, file, 0o600))
+
+	// Do what such a release does: check the sum over all other keys, change a vote, and write the new sum.
+	db, err := bolt.Open(path, 0o600, &bolt.Options{NoFreelistSync: true})
+	testkit.Must(t, err)
+	testkit.Must(t, db.Update(func(tx *bolt.Tx) error {
+		b := tx.Bucket(bucketName)
+		sum := func(txID int) []byte {
+			total := uint64(0)
+			c := b.Cursor()
+			for k, v := c.First(); k != nil; k, v = c.Next() {
+				if !bytes.Equal(k, sumKey) {
+					total += hash(k, v)
+				}
+			}
+			return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, total), uint64(txID))
+		}
+		if got, want := b.Get(sumKey), sum(tx.ID()-1); !bytes.Equal(got, want) {
+			t.Errorf("the file has the sum %x, but an older release expects %x", got, want)
+		}
+		testkit.Must(t, b.Put(append(binary.BigEndian.AppendUint64(nil, 1), keyLastVoteCand...), []byte("2/5")))
+		return b.Put(sumKey, sum(tx.ID()))
+	}))
+	testkit.Must(t, db.Close())
+
+	holds[fmt.Sprint(uint64(1), keyLastVoteCand)] = "2/5"
+	for range 2 {
+		s := open(t, path, noReserve)
+		if got := contents(s); !maps.Equal(got, holds) {
+			t.Fatalf("the votes are %q instead of %q", got, holds)
+		}
+		testkit.Must(t, s.Close())
 	}
 }

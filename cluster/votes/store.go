@@ -3,8 +3,8 @@
 //
 //	bucket "votes":  replica id (8, big-endian) + key  ->  value
 //	                 0 + "ForgottenBelow"              ->  see Options.Lost (8)
-//	                 "sum"                             ->  sum of the FNV-64a hashes of all other keys and values (8),
-//	                                                       ID of the last transaction (8)
+//	                 0 + "Digest"                      ->  checksum.digest (8), ID of the transaction (8)
+//	                 "sum"                             ->  checksum.sum (8), ID of the last transaction (8)
 package votes
 
 import (
@@ -13,7 +13,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"io/fs"
 	"log/slog"
 	"math"
@@ -73,7 +72,7 @@ type Store struct {
 
 	mu       sync.Mutex // guards replicas, waiting, closed and err
 	replicas map[uint64]*Stable
-	sum      uint64 // used only by the writer goroutine after Open
+	sum      checksum // used only by the writer goroutine after Open
 	waiting  []*write
 	wake     chan struct{} // capacity 1
 	closed   bool
@@ -93,10 +92,7 @@ type write struct {
 	done   chan error
 }
 
-var (
-	bucketName = []byte("votes")
-	sumKey     = []byte("sum")
-)
+var bucketName = []byte("votes")
 
 // keyForgotten is stored under replica ID 0, which no replica has.
 const keyForgotten = "ForgottenBelow"
@@ -104,16 +100,6 @@ const keyForgotten = "ForgottenBelow"
 // AllForgotten means that the votes of every replica may have been lost. ForgottenBelow returns it after the loss of a
 // file, until it is known which replicas were created later.
 const AllForgotten uint64 = math.MaxUint64
-
-// hash returns the hash of a key and its value. The sum of all hashes is stored with the transaction ID, which detects
-// flipped bits and stale pages.
-func hash(k, v []byte) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(k))))
-	_, _ = h.Write(k)
-	_, _ = h.Write(v)
-	return h.Sum64()
-}
 
 // Open opens or creates the file at path, whose directory must exist. Only one process can open it at a time. Open
 // returns ErrDamaged if the file is corrupt.
@@ -146,24 +132,19 @@ func openFile(path string, o Options) (*bolt.DB, error) {
 		InitialMmapSize: int(max(o.ReserveBytes, 1<<20)),
 	}
 	err := Prepare(path, o.Perm, options, []string{string(bucketName)}, func(tx *bolt.Tx) error {
-		b, sum := tx.Bucket(bucketName), uint64(0)
+		b, sum := tx.Bucket(bucketName), checksum{}
 		if o.Lost {
 			k, v := append(make([]byte, 8), keyForgotten...), binary.BigEndian.AppendUint64(nil, AllForgotten)
-			if err := b.Put(k, v); err != nil {
+			if err := sum.put(b, k, v); err != nil {
 				return err
 			}
-			sum = hash(k, v)
 		}
-		return putSum(tx, b, sum)
+		return sum.store(b)
 	})
 	if err != nil {
 		return nil, err
 	}
 	return bolt.Open(path, o.Perm, options)
-}
-
-func putSum(tx *bolt.Tx, b *bolt.Bucket, sum uint64) error {
-	return b.Put(sumKey, binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, sum), uint64(tx.ID())))
 }
 
 func (s *Store) load(path string) error {
@@ -177,16 +158,17 @@ func (s *Store) load(path string) error {
 	err := s.db.Update(func(tx *bolt.Tx) error {
 		b := tx.Bucket(bucketName)
 		b.FillPercent = 0.9
-		var sum []byte
 		err := b.ForEach(func(k, v []byte) error {
 			if bytes.Equal(k, sumKey) {
-				sum = v
 				return nil
 			}
 			if len(k) < 8 {
 				return fmt.Errorf("%w: key of %d bytes", ErrDamaged, len(k))
 			}
-			s.sum += hash(k, v)
+			s.sum.add(k, v)
+			if bytes.Equal(k, digestKey) {
+				return nil
+			}
 			r := s.replica(binary.BigEndian.Uint64(k))
 			r.values[string(k[8:])] = append([]byte(nil), v...)
 			if string(k[8:]) == keyCurrentTerm && len(v) == 8 {
@@ -197,10 +179,10 @@ func (s *Store) load(path string) error {
 		if err != nil {
 			return err
 		}
-		if len(sum) != 16 || binary.BigEndian.Uint64(sum) != s.sum || binary.BigEndian.Uint64(sum[8:]) != uint64(tx.ID())-1 {
+		if !s.sum.matches(b) {
 			return fmt.Errorf("%w: the checksum of the keys and values does not match", ErrDamaged)
 		}
-		return putSum(tx, b, s.sum)
+		return s.sum.store(b)
 	})
 	if err != nil {
 		return fmt.Errorf("votes: read %s: %w", path, err)
@@ -374,17 +356,12 @@ func (s *Store) commit(batch []*write) error {
 	}
 	return s.db.Update(func(tx *bolt.Tx) error {
 		b := tx.Bucket(bucketName)
-		was := func(k []byte) {
-			if v := b.Get(k); v != nil {
-				s.sum -= hash(k, v)
-			}
-		}
 		for _, w := range batch {
 			prefix := binary.BigEndian.AppendUint64(nil, w.s.id)
 			if w.delete {
 				c := b.Cursor()
 				for k, _ := c.Seek(prefix); len(k) >= 8 && binary.BigEndian.Uint64(k) == w.s.id; k, _ = c.Seek(prefix) {
-					was(k)
+					s.sum.remove(b, k)
 					if err := b.Delete(k); err != nil {
 						return err
 					}
@@ -393,14 +370,12 @@ func (s *Store) commit(batch []*write) error {
 			}
 			for i, k := range w.keys {
 				key := append(prefix[:8:8], k...)
-				was(key)
-				s.sum += hash(key, w.values[i])
-				if err := b.Put(key, w.values[i]); err != nil {
+				if err := s.sum.put(b, key, w.values[i]); err != nil {
 					return err
 				}
 			}
 		}
-		if err := putSum(tx, b, s.sum); err != nil {
+		if err := s.sum.store(b); err != nil {
 			return err
 		}
 		if s.o.beforeCommit != nil {
