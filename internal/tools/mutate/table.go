@@ -106,8 +106,13 @@ var ofLogs = []removal{
 	},
 	{
 		2, "a vote of a torn transaction is not believed", "cluster/votes",
-		"len(sum) != 16 || binary.BigEndian.Uint64(sum) != s.sum ||", "len(sum) != 16 ||",
+		"if !s.sum.matches(b) {", "if false {",
 		"cluster/votes", "TestFlippedBits|TestTornTransaction",
+	},
+	{
+		2, "stale terms whose hashes cancel are not believed", "cluster/votes",
+		"return !isCurrent || bytes.Equal(stored, want)", "return !isCurrent || true",
+		"cluster/votes", "TestTermsWhoseHashesCancelAreDamage",
 	},
 	{
 		2, "the newest meta page of the votes is not passed over", "cluster/votes",
