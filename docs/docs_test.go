@@ -82,7 +82,7 @@ func TestNumbersAreThoseOfTheCode(t *testing.T) {
 		{"limits.md", "and 10,000 subtopologies", "MaxSubtopologies = 10_000"},
 		{"limits.md", "| Tasks per streams group | 100,000,", "MaxTasks = 100_000"},
 		{"limits.md", "may read 1,000,000 partitions", "MaxInputs = 1_000_000"},
-		{"upgrade.md", "\n| 23 | ", "BalsaLevel = 23"},
+		{"upgrade.md", "\n| 24 | ", "BalsaLevel = 24"},
 		{"limits.md", "| Frames of a message | 1,024 |", "MaxFrames = 1024"},
 		{"limits.md", "| 180 bytes,", "maxEnvelope = 180"},
 		{"limits.md", "| Subscriptions of a socket | 100,000,", "maxSubscriptions = 100_000"},

@@ -23,7 +23,8 @@ func Command() *cli.Command {
 		Subcommands: []*cli.Command{
 			queueListCommand(), queueDescribeCommand(), queueDeclareCommand(), queueDeleteCommand(), queuePurgeCommand(), queuePeekCommand(), queueCancelCommand(),
 			queueFindCommand(), queueTraceCommand(), queueRedriveCommand(),
-			queuePauseCommand(), queueResumeCommand(), queueCommitCommand(), queueRollbackCommand(),
+			queuePauseCommand(), queueResumeCommand(), queueRewindCommand(), queueGrowCommand(),
+			queueCommitCommand(), queueRollbackCommand(),
 		},
 	}
 }

@@ -21,6 +21,7 @@ var eventReasons = map[string]string{
 	"decided":        "it was rolled back, or it is a decision that was carried out",
 	"purged":         "by a purge or a redrive",
 	"filtered":       "the queue's filter does not match it",
+	"duplicate":      "the queue had received its ID before",
 	"maxlen":         "the queue was too long",
 	"delivery_limit": "it has failed too often",
 	"unanswered":     "its sender has not answered",

@@ -43,11 +43,12 @@ const (
 	//	21 see BoundsLevel
 	//	22 see LinksLevel
 	//	23 see StandbyLevel
+	//	24 see GrowthLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 23
+const BalsaLevel = 24
 
 // StandbyLevel is the balsa.version from which queues can be mirrored with their messages, and paused. Older brokers
 // could not apply the ledger's commands.

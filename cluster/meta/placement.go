@@ -159,13 +159,15 @@ func ValidateGrow(img *Image, topic string, count int32, assignment [][]int32, a
 	have := len(t.Partitions)
 	more := int(count) - have
 	switch {
-	case t.HasLedger(): // consumers hold messages of the existing partitions
-		return nil, refuse(kerr.InvalidPartitions, "queue '%s' keeps the %s that it was declared with: x-partitions", t.Queue.Name,
-			humanize.Plural(have, "partition"))
 	case more == 0:
 		return nil, refuse(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case more < 0:
 		return nil, refuse(kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.", topic, have, count)
+	}
+	if t.HasLedger() {
+		if err := img.checkQueueGrowth(t, count); err != nil {
+			return nil, err
+		}
 	}
 	if err := CheckRegistryTopic(t.Configs, int(count), t.Internal); err != nil {
 		return nil, err

@@ -138,7 +138,11 @@ func (p *QueuePolicy) Check() error {
 
 // CheckLevel refuses a policy that an older broker would store without applying it.
 func (p *QueuePolicy) CheckLevel(img *Image) error {
-	if values, _ := definition(p.Definition); federationIn(values).Key != "" {
+	values, _ := definition(p.Definition)
+	if values[Deduplication[len("x-"):]] != nil {
+		return img.NeedsLevel(GrowthLevel, "Policies for deduplication")
+	}
+	if federationIn(values).Key != "" {
 		return img.NeedsLevel(LinksLevel, "Policies for federation")
 	}
 	if excluded, _ := splitLookaheads(p.Pattern); len(excluded) > 0 {

@@ -86,6 +86,14 @@ var arguments = map[string]argument{
 	"x-half-check-interval":    {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
 	"x-half-check-limit":       {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxRetries)},
 
+	// Queues had these arguments before they had an effect, so a redeclaration need not repeat them.
+	Deduplication: {queue: true, policy: true, initial: true, check: isBool},
+	CacheTTL:      {queue: true, policy: true, initial: true, check: intRange(1, maxMillis)},
+	CacheSize:     {queue: true, policy: true, initial: true, check: intRange(1, MaxCacheSize)},
+	"x-cache-persistence": {
+		queue: true, policy: true, initial: true, ignored: true, check: oneOf("memory", "disk"),
+	},
+
 	"x-partitions": {
 		queue: true, stream: true, forwarding: true, check: intRange(1, maxQueuePartitions),
 	},

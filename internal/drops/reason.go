@@ -18,6 +18,7 @@ const (
 	DeadLetterRefused
 	DeadLetterCycle
 	Retention
+	Duplicate
 	reasonsEnd
 )
 
@@ -50,6 +51,7 @@ var reasons = [reasonsEnd]struct {
 	DeadLetterRefused: {"dead_letter_refused", Unwanted, "their dead-letter target is missing or refused them"},
 	DeadLetterCycle:   {"dead_letter_cycle", Unwanted, "dead-lettering would have sent them in a circle"},
 	Retention:         {"retention", Routine, "the retention of their topic or stream ended"},
+	Duplicate:         {"duplicate", Routine, "the queue had received their IDs before"},
 }
 
 // Reasons lists all reasons.

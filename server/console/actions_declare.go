@@ -47,6 +47,20 @@ func declareActions() []*action {
 			prepare: pauseQueue(false), fields: []field{queueParam, vhostParam},
 		},
 		{
+			name: "grow-queue", section: "queues", title: "Add partitions to a queue", verb: "Add", prepare: growQueue,
+			fields: []field{queueParam, vhostParam, {
+				name: "partitions", label: "Partitions in total", required: true,
+				help: "If the queue orders by key or drops duplicates, a multiple of the partitions that it has.",
+			}},
+		},
+		{
+			name: "rewind-queue", section: "queues", title: "Rewind a queue", verb: "Rewind", prepare: rewindQueue,
+			fields: []field{queueParam, vhostParam, {
+				name: "since", label: "Since", required: true,
+				help: "A time: 2024-05-01 12:00 (UTC), or 2h for two hours ago. The queue must retain its messages.",
+			}},
+		},
+		{
 			name: "delete-queue", section: "queues", title: "Delete a queue", verb: "Delete", danger: true, prepare: deleteQueue,
 			fields: []field{queueParam, vhostParam},
 		},

@@ -59,7 +59,9 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 		return named(kmsg.ACLOperationRead, onGroup, "group")
 	case "do/delete-group":
 		return named(kmsg.ACLOperationDelete, onGroup, "group")
-	case "do/purge-queue", "do/redrive":
+	case "do/grow-queue":
+		return auth.OnQueue(kmsg.ACLOperationAlter, vhost, queue), queue != ""
+	case "do/purge-queue", "do/redrive", "do/rewind-queue":
 		return auth.OnQueue(kmsg.ACLOperationRead, vhost, queue), queue != ""
 	case "do/pause-queue", "do/resume-queue":
 		return auth.OnQueue(kmsg.ACLOperationAlterConfigs, vhost, queue), queue != ""

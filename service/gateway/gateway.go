@@ -103,6 +103,8 @@ type Queues interface {
 	DeleteQueue(ctx context.Context, vhost, name, owner string, ifUnused, ifEmpty bool) (messages int64, err error)
 	PurgeQueue(ctx context.Context, vhost, name, owner string) (messages int64, err error)
 	PauseQueue(ctx context.Context, vhost, name, owner string, paused bool) error
+	GrowQueue(ctx context.Context, vhost, name, owner string, partitions int32, dryRun bool) error
+	RewindQueue(ctx context.Context, vhost, name, owner string, r api.RewindRequest) (api.RewindResult, error)
 	CancelDelayed(ctx context.Context, vhost, name string, partition int32, offset int64, id string) (int64, error)
 	DeleteVHost(ctx context.Context, name string) error
 	DeclareExchange(context.Context, queue.Exchange) error

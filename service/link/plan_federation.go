@@ -10,6 +10,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/service/link/definition"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 const (
@@ -147,6 +148,10 @@ func federationSpec(img *meta.Image, d downstream, m definition.Member, e *entry
 	link.version = fmt.Sprint(m)
 	link.from.End = definition.End{URIs: u.URIs, Protocol: definition.AMQP091}
 	link.from.Prefetch = u.Prefetch(d.queue != nil)
+	link.from.ConsumerArguments = wire.Table{}
+	if u.AddsIDs {
+		link.from.ConsumerArguments[options.AddIDs] = true
+	}
 	if d.queue != nil {
 		link.federateQueue(d)
 	} else {
@@ -167,7 +172,7 @@ func (link *spec) federateQueue(d downstream) {
 	link.from.Queue, link.to.Queue = link.id.UpstreamName, d.name.Name
 	link.from.QueueArguments = wire.Table(d.queue.Queue.Arguments)
 	link.from.ConsumerTag = cmp.Or(link.upstream.ConsumerTag, "federation-link-"+link.id.Upstream)
-	link.from.ConsumerArguments = wire.Table{"x-priority": int64(-1)}
+	link.from.ConsumerArguments["x-priority"] = int64(-1)
 }
 
 // federateExchange makes the link subscribe to the upstream exchange, with a queue that has RabbitMQ's name.

@@ -388,3 +388,25 @@ func TestCopiesOfNewQueuesAreNoLateMessages(t *testing.T) {
 	second.awaitRound()
 	testkit.Must(t, equal(fmt.Sprint(second.awaitRound().LeftOut), "[]"))
 }
+
+func TestGrownQueueDropsDuplicatesAfterAFailover(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	first.declare("jobs", object{"x-message-deduplication": true, "x-cache-ttl": 3_600_000})
+	send := func(b *broker, ids ...string) {
+		for _, id := range ids {
+			testkit.Must(t, equal(b.send("jobs", amqp.Publishing{MessageId: id, Body: []byte("job")}), true))
+		}
+	}
+	send(first, "a", "b", "c", "d")
+	first.delivers("jobs", "job job job job")
+	first.manage(http.MethodPut, object{"partitions": 2}, "queues", "/", "jobs", "partitions")
+	send(first, "a", "b", "c", "d", "e", "f")
+	first.delivers("jobs", "job job")
+	second.awaitComplete()
+	second.awaitComplete()
+
+	second.do(api.MirrorFailover, trial)
+	send(second, "a", "b", "c", "d", "e", "f", "new")
+	second.delivers("jobs", "job")
+}

@@ -64,7 +64,7 @@ func New(o Options) *Service {
 	s.Waker = wake.New(s.Host)
 	s.Topology = topology.New(s.RPC)
 	s.Producers = producer.New(s.RPC, s.Topology)
-	s.Leaders = leader.New(s.Host, s.Producers, s.Topology, s.Waker, o.ReopenAfter)
+	s.Leaders = leader.New(s.RPC, s.Producers, s.Topology, s.Waker, o.ReopenAfter)
 	s.Consumers = consumer.New(s.RPC, s.Waker, s.Producers.AwaitPublishes, s.Leaders)
 	s.Inspector = inspect.New(s.RPC, s.Producers, s.Consumers, s.Leaders, o.SearchTime)
 	return s

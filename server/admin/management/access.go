@@ -77,8 +77,10 @@ var routePermissions = func() map[string]permissionFunc {
 		"GET /api/queues/{vhost}/{name}/peek": on(consume, "name"), "POST /api/queues/{vhost}/{name}/get": on(consume, "name"),
 		"DELETE /api/queues/{vhost}/{name}/contents": on(consume, "name"), "DELETE /api/queues/{vhost}/{name}/delayed": on(consume, "name"),
 
-		"PUT /api/queues/{vhost}/{name}/pause":    on(kmsg.ACLOperationAlterConfigs, "name"),
-		"DELETE /api/queues/{vhost}/{name}/pause": on(kmsg.ACLOperationAlterConfigs, "name"),
+		"PUT /api/queues/{vhost}/{name}/pause":      on(kmsg.ACLOperationAlterConfigs, "name"),
+		"DELETE /api/queues/{vhost}/{name}/pause":   on(kmsg.ACLOperationAlterConfigs, "name"),
+		"PUT /api/queues/{vhost}/{name}/partitions": on(kmsg.ACLOperationAlter, "name"),
+		"POST /api/queues/{vhost}/{name}/rewind":    on(consume, "name"),
 
 		// The gateway also checks Write on each target queue.
 		"POST /api/queues/{vhost}/{name}/redrive": on(consume, "name"),

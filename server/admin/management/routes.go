@@ -37,6 +37,8 @@ func (a *handlers) routes(add func(pattern string, f func(*http.Request) (any, e
 		"DELETE /api/queues/{vhost}/{name}/delayed":  a.cancelDelayed,
 		"PUT /api/queues/{vhost}/{name}/pause":       a.pauseQueue,
 		"DELETE /api/queues/{vhost}/{name}/pause":    a.pauseQueue,
+		"PUT /api/queues/{vhost}/{name}/partitions":  a.growQueue,
+		"POST /api/queues/{vhost}/{name}/rewind":     a.rewindQueue,
 		"POST /api/queues/{vhost}/{name}/get":        a.getMessages,
 		"GET /api/queues/{vhost}/{name}/bindings":    a.bindingsOfQueue,
 

@@ -3,11 +3,13 @@ package definition
 import (
 	"cmp"
 	"encoding/binary"
+	"maps"
 	"math"
 	"slices"
 	"time"
 
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
+	"github.com/balsa-broker/balsa/service/queue/options"
 )
 
 // The protocols of a shovel's ends.
@@ -129,6 +131,10 @@ func readSource(o object) Source {
 	}
 
 	s.ConsumerArguments = o.table("src-consumer-args")
+	if o.flag("src-add-deduplication-header") {
+		s.ConsumerArguments = wire.Table{options.AddIDs: true}
+		maps.Copy(s.ConsumerArguments, o.table("src-consumer-args"))
+	}
 	switch {
 	case s.Queue == "" && (s.Exchange == nil || *s.Exchange == ""):
 		o.fail("src-queue or src-exchange is missing")

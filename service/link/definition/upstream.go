@@ -18,6 +18,7 @@ type Upstream struct {
 	URIs           []*URI
 	ReconnectDelay time.Duration
 	TrustUserID    bool
+	AddsIDs        bool // an upstream Balsa gives each message an ID for deduplication
 	prefetch       int
 
 	// These fields apply to exchanges. Exchange is empty if the upstream one has the same name.
@@ -57,6 +58,7 @@ func readUpstream(o object) *Upstream {
 func readUpstreamSettings(o object) *Upstream {
 	u := &Upstream{
 		ReconnectDelay: o.reconnectDelay(), TrustUserID: o.flag("trust-user-id"),
+		AddsIDs:  o.flag("add-deduplication-header"),
 		prefetch: int(o.number(math.MaxUint16, "prefetch-count")),
 
 		Exchange: o.text("exchange"), MaxHops: max(int(o.number(math.MaxInt16, "max-hops")), 1),

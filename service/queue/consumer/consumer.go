@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/fieldtable"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -81,6 +82,7 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 		return nil, err
 	}
 	c := &queueConsumer{o: o, priority: parsed.Priority, retries: hasRetries(t), autoDelete: t.Queue.AutoDelete}
+	c.addsIDs = o.Arguments[options.AddIDs] == true
 	c.grows = !o.NoAck && (o.link || t.Queue.Type() == "classic")
 	if o.Exclusive && options.FlagsOf(t.Queue.Arguments).SingleActive {
 		return nil, refusal.Errorf(refusal.Forbidden,
@@ -93,6 +95,12 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 	if err := s.attach(ctx, c, keys, false); err != nil {
 		return nil, rpc.Explain(err, o.Queue)
 	}
+
+	// The queue may have grown meanwhile.
+	c.mu.Lock()
+	c.follows = true
+	c.mu.Unlock()
+	c.followGrowth()
 	return c, nil
 }
 
@@ -101,22 +109,20 @@ func (s *Consumers) Consume(ctx context.Context, o Consume) (Consumer, error) {
 func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.PartitionKey, once bool) (err error) {
 	c.prefetch.Store(int64(c.o.Prefetch))
 	waits := make([]<-chan error, len(keys))
-	c.parts = make([]*partitionConsumer, len(keys))
+	c.client, _ = ctx.Value(clientKey{}).(api.ConsumerInfo)
+	c.partitions.Store(new(make([]*partitionConsumer, len(keys))))
 	for i, key := range keys {
 		x := s.sessionOf(key)
 		p := &partitionConsumer{session: x, consumer: c, index: i, once: once}
-		c.parts[i] = p
+		c.parts()[i] = p
 		x.mu.Lock()
 		if x.deleted {
 			x.mu.Unlock()
-			c.parts[i] = nil
+			c.parts()[i] = nil
 			c.Close()
 			return rpc.ErrDeleted
 		}
-		x.nextID++
-		p.id = x.nextID
-		x.parts[p.id] = p
-		s.rememberClient(ctx, p)
+		x.registerLocked(p)
 		if once {
 			p.assigned = uint64(c.o.Prefetch)
 			p.looping = x.pollsInLoop()
@@ -134,12 +140,12 @@ func (s *Consumers) attach(ctx context.Context, c *queueConsumer, keys []meta.Pa
 			err = ctx.Err()
 		}
 		if errors.Is(err, rpc.ErrSessionEnded) && !once { // the next session attaches the consumer again
-			waits[i], err = c.parts[i].attached(), nil
+			waits[i], err = c.parts()[i].attached(), nil
 		} else {
 			i++
 		}
 	}
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		if err == nil {
 			err = p.refusal()
 		}

@@ -43,7 +43,7 @@ type Consumers struct {
 
 	mu       sync.Mutex // guards the four fields below
 	sessions map[meta.PartitionKey]*session
-	added    []*session // the sessions that watchDeletions has not seen yet
+	added    []*session // the sessions that watchQueues has not seen yet
 	opened   uint64     // the highest session.opened among dropped sessions whose queues were still in the metadata
 	pollers  map[int32]*deliveryPoller
 
@@ -76,7 +76,7 @@ func New(
 // Start begins to accept direct replies, and to cancel the consumers of deleted queues.
 func (s *Consumers) Start() {
 	s.Node.OnCall(clusterwire.KindReply, s.serveReply)
-	s.Go(s.watchDeletions)
+	s.Go(s.watchQueues)
 }
 
 // Maintain starts and stops pollers as brokers join and leave the cluster. It is called periodically.
@@ -200,14 +200,17 @@ func (s *Consumers) updatePollersLocked() {
 	}
 }
 
-// watchDeletions cancels the consumers of queues that were deleted.
-func (s *Consumers) watchDeletions() {
+// watchQueues cancels the consumers of queues that were deleted, and attaches consumers to new partitions.
+func (s *Consumers) watchQueues() {
 	for seen := s.Node.Image(); ; {
 		changed := s.Node.Changed()
-		var gone []*session
-		gone, seen = s.deletedSince(seen)
+		var gone, grown []*session
+		gone, grown, seen = s.changedSince(seen)
 		for _, x := range gone {
 			x.end()
+		}
+		for _, x := range grown {
+			x.followGrowth()
 		}
 		select {
 		case <-changed:
@@ -220,8 +223,9 @@ func (s *Consumers) watchDeletions() {
 	}
 }
 
-// deletedSince returns the sessions whose queues were deleted after the given metadata, and the current metadata.
-func (s *Consumers) deletedSince(seen *meta.Image) (gone []*session, img *meta.Image) {
+// changedSince returns the sessions whose queues were deleted after the given metadata, the first session of each queue
+// that may have gained partitions, and the current metadata.
+func (s *Consumers) changedSince(seen *meta.Image) (gone, grown []*session, img *meta.Image) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	img = s.Node.Image() // read under the lock, so that no session belongs to a newer queue
@@ -234,6 +238,10 @@ func (s *Consumers) deletedSince(seen *meta.Image) (gone []*session, img *meta.I
 	s.added = nil
 	for _, c := range img.TopicChanges(seen) {
 		if c.New != nil {
+			first := s.sessions[meta.PartitionKey{Topic: c.New.ID}]
+			if first != nil && (c.Old == nil || len(c.Old.Partitions) < len(c.New.Partitions)) {
+				grown = append(grown, first)
+			}
 			continue
 		}
 		for i := range c.Old.Partitions {
@@ -242,7 +250,7 @@ func (s *Consumers) deletedSince(seen *meta.Image) (gone []*session, img *meta.I
 			}
 		}
 	}
-	return gone, img
+	return gone, grown, img
 }
 
 // ConsumerTimeout returns how long the consumers of a queue may leave a message unacknowledged. This is the lower of
@@ -303,8 +311,8 @@ func (g *generations) put(k nameKey, n namedClient) {
 }
 
 // rememberClient records the client of a new consumer.
-func (s *Consumers) rememberClient(ctx context.Context, p *partitionConsumer) {
-	c, _ := ctx.Value(clientKey{}).(api.ConsumerInfo)
+func (s *Consumers) rememberClient(p *partitionConsumer) {
+	c := p.consumer.client
 	c.Tag, c.Get = p.consumer.o.Tag, p.once
 	if len(c.Label) > maxLabel {
 		c.Label = strings.Clone(c.Label[:maxLabel])

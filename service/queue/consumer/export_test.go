@@ -22,7 +22,7 @@ func (s *Consumers) OpenMailbox(o Consume) (*Mailbox, error) { return s.openMail
 
 // AllPartitionsDelivered reports whether a consumer of a queue has an unsettled delivery from each partition.
 func AllPartitionsDelivered(c Consumer) bool {
-	return !slices.ContainsFunc(c.(*queueConsumer).parts, func(p *partitionConsumer) bool {
+	return !slices.ContainsFunc(c.(*queueConsumer).parts(), func(p *partitionConsumer) bool {
 		p.session.mu.Lock()
 		defer p.session.mu.Unlock()
 		return p.unsettled == 0
@@ -31,7 +31,7 @@ func AllPartitionsDelivered(c Consumer) bool {
 
 // RestartSession acts as if the ledger had ended the session of a consumer's first partition.
 func RestartSession(c Consumer) (hasBuffered func() bool) {
-	p := c.(*queueConsumer).parts[0]
+	p := c.(*queueConsumer).parts()[0]
 	x := p.session
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -118,7 +118,7 @@ func (g *get) begin(ctx context.Context, s *Consumers, key meta.PartitionKey) (G
 	}
 
 	// If an older broker has just become the leader, nothing would tell when the last message has arrived.
-	if !g.c.parts[0].checkCounted() {
+	if !g.c.parts()[0].checkCounted() {
 		g.c.stop()
 		return Got{}, rpc.ErrNoMessage
 	}
@@ -156,7 +156,7 @@ func (g *get) passOn(ctx context.Context, got Got, each func(Got) error) error {
 func (g *get) next(ctx context.Context) (Got, error) {
 	for {
 		list := g.c.Take(gotAtOnce)
-		left, ready, refused := g.c.parts[0].progress()
+		left, ready, refused := g.c.parts()[0].progress()
 		switch {
 		case len(list) > 0:
 			return Got{List: list, From: g.c, Ready: ready + left, More: left > 0}, nil

@@ -70,7 +70,7 @@ func (s *Consumers) AttachAtLeader(
 		}
 		return nil, err
 	}
-	p := t.c.parts[0]
+	p := t.c.parts()[0]
 	p.session.mu.Lock()
 	t.holder = ledger.Consumer{Session: p.session.idLocked(), ID: p.id}
 	p.session.mu.Unlock()
@@ -110,7 +110,7 @@ func (t *OffsetConsumer) Take(limit int) (taken []OffsetDelivery) {
 	if len(deliveries) == 0 {
 		return nil
 	}
-	p := t.c.parts[0]
+	p := t.c.parts()[0]
 	p.session.mu.Lock()
 	base, same := p.base, p.session.idLocked() == t.holder.Session
 	p.session.mu.Unlock()

@@ -62,7 +62,7 @@ func (c *queueConsumer) settle(o Outcome, a ledger.Annotations, numbers []uint64
 
 // keepsFailed reports whether the queue has the setting ledger.KeepFailed.
 func (c *queueConsumer) keepsFailed() bool {
-	x := c.parts[0].session
+	x := c.parts()[0].session
 	limits := options.ForQueue(x.s.Node.Image(), x.key.Topic)
 	return limits != nil && limits.Ledger[ledger.KeepFailed] != 0
 }

@@ -13,6 +13,7 @@ type partitionConsumer struct {
 	consumer *queueConsumer
 	index    int // in queueConsumer.parts
 	id       uint64
+	added    bool // the queue gained the partition later; the first partition keeps other consumers out
 	once     bool // the consumer is a get, whose prefetch is the most messages that it takes
 	looping  bool // the get is part of a polling loop, so another one is likely to follow its acknowledgement
 
@@ -63,7 +64,7 @@ func (p *partitionConsumer) refusal() error {
 func (p *partitionConsumer) attachCommand() ledger.Command {
 	return ledger.Command{
 		Kind: ledger.Attach, Consumer: p.id, Prefetch: uint32(max(p.prefetch(), 1)),
-		Exclusive: p.consumer.o.Exclusive, Priority: p.consumer.priority, Once: p.once,
+		Exclusive: p.consumer.o.Exclusive && !p.added, Priority: p.consumer.priority, Once: p.once,
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -17,20 +18,23 @@ import (
 type queueConsumer struct {
 	o          Consume
 	priority   int32
-	autoDelete bool                 // the queue is deleted with its last consumer
-	retries    bool                 // the queue has x-retries
-	prefetch   atomic.Int64         // as requested by the client
-	grows      bool                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
-	extra      atomic.Int64         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
-	parts      []*partitionConsumer // one for each partition; immutable
-	credit     atomic.Int64         // the remaining credit of a Link
-	rereading  atomic.Bool          // a partition is reading freed messages again
+	autoDelete bool                                 // the queue is deleted with its last consumer
+	retries    bool                                 // the queue has x-retries
+	prefetch   atomic.Int64                         // as requested by the client
+	grows      bool                                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
+	extra      atomic.Int64                         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
+	partitions atomic.Pointer[[]*partitionConsumer] // see parts
+	addsIDs    bool                                 // see identify
+	client     api.ConsumerInfo                     // for traces
+	credit     atomic.Int64                         // the remaining credit of a Link
+	rereading  atomic.Bool                          // a partition is reading freed messages again
 
 	mu      sync.Mutex // guards the fields below
 	turn    int
 	taken   int  // deliveries that the client has not settled
 	starved bool // the prefetch is exhausted, and more deliveries are buffered
 	closed  bool
+	follows bool        // the consumer is to be attached to new partitions
 	paused  bool        // see pauseLocked
 	surplus *time.Timer // see watchSurplusLocked
 	lowered bool        // credit was taken back, so ledgers may have assigned more than their last limit
@@ -49,6 +53,9 @@ const (
 	unlimited = 2_000
 )
 
+// parts returns the consumer's state in each partition. The list is immutable, and is replaced when the queue grows.
+func (c *queueConsumer) parts() []*partitionConsumer { return *c.partitions.Load() }
+
 func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,24 +64,27 @@ func (c *queueConsumer) Take(limit int) (list []rpc.Delivery) {
 	}
 	// Enforce the prefetch across partitions and sessions. Each partition's ledger grants the whole prefetch, and a new
 	// session does not count what the client received in earlier ones.
-	room := c.parts[0].prefetch() - c.taken
+	room := c.parts()[0].prefetch() - c.taken
 	limited := room < limit
 	limit = min(limit, room)
-	for range c.parts {
+	for range c.parts() {
 		if len(list) >= limit {
 			break
 		}
-		list = c.parts[c.turn].take(list, limit)
-		c.turn = (c.turn + 1) % len(c.parts)
+		list = c.parts()[c.turn].take(list, limit)
+		c.turn = (c.turn + 1) % len(c.parts())
+	}
+	if c.addsIDs {
+		c.identify(list)
 	}
 	c.taken += len(list)
 	if c.o.link && len(list) > 0 {
 		c.watchSurplusLocked(surplusWait)
-	} else if c.o.link && len(c.parts) > 1 && !c.probe.active {
+	} else if c.o.link && len(c.parts()) > 1 && !c.probe.active {
 		c.reshareLocked()
 	}
 	c.growPrefetchLocked()
-	c.starved = limited && slices.ContainsFunc(c.parts, (*partitionConsumer).hasBuffered)
+	c.starved = limited && slices.ContainsFunc(c.parts(), (*partitionConsumer).hasBuffered)
 	return list
 }
 
@@ -88,8 +98,8 @@ func (c *queueConsumer) store(o ledger.Outcome, a ledger.Annotations, numbers []
 		for n < len(numbers) && numbers[n]>>numberBits == index {
 			n++
 		}
-		if index < uint64(len(c.parts)) {
-			c.parts[index].settle(o, a, numbers[i:n])
+		if index < uint64(len(c.parts())) {
+			c.parts()[index].settle(o, a, numbers[i:n])
 		}
 		i = n
 	}
@@ -110,7 +120,11 @@ func (c *queueConsumer) released(n int) {
 
 // stop ends the deliveries, and requeues the messages that were not taken. The channels report the commits.
 func (c *queueConsumer) stop() (waits []<-chan error) {
-	for _, p := range c.parts {
+	c.mu.Lock()
+	c.follows = false
+	c.mu.Unlock()
+
+	for _, p := range c.parts() {
 		x := p.session
 		x.mu.Lock()
 		if x.parts[p.id] == p && !p.cancelled {
@@ -155,7 +169,7 @@ func (c *queueConsumer) Close() {
 
 // detach detaches the consumer from all partitions. Its unsettled messages get the outcome o.
 func (c *queueConsumer) detach(o ledger.Outcome) {
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		if p == nil {
 			continue
 		}
@@ -194,7 +208,7 @@ func (c *queueConsumer) sendPrefetch() {
 }
 
 func (c *queueConsumer) Flush(ctx context.Context) error {
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		if err := p.session.flush(ctx); err != nil {
 			return err
 		}
@@ -210,7 +224,7 @@ func (c *queueConsumer) Flush(ctx context.Context) error {
 }
 
 func (c *queueConsumer) Reclaimed(numbers ...uint64) bool {
-	return slices.ContainsFunc(numbers, func(n uint64) bool { return c.parts[n>>numberBits].reclaimed(n & (1<<numberBits - 1)) })
+	return slices.ContainsFunc(numbers, func(n uint64) bool { return c.parts()[n>>numberBits].reclaimed(n & (1<<numberBits - 1)) })
 }
 
 // cancelByServer ends the consumer and notifies its client.
@@ -231,7 +245,7 @@ func (c *queueConsumer) awaitAutoDelete(ctx context.Context) {
 	if !c.autoDelete {
 		return
 	}
-	s, id := c.parts[0].session.s, c.parts[0].session.key.Topic
+	s, id := c.parts()[0].session.s, c.parts()[0].session.key.Topic
 	ctx, cancel := context.WithTimeout(ctx, topology.CloseWait)
 	defer cancel()
 	if s.Node.Image().TopicByID(id) != nil {

@@ -33,7 +33,7 @@ type partitionCredit struct {
 func (c *queueConsumer) Grant(credit int, drain bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if before := c.credit.Swap(int64(credit)); int64(credit) < before || len(c.parts) > 1 {
+	if before := c.credit.Swap(int64(credit)); int64(credit) < before || len(c.parts()) > 1 {
 		c.lowered = true
 	}
 
@@ -60,7 +60,7 @@ func (c *queueConsumer) shareLocked(credit int64, drain bool) {
 		}
 
 		wasDrain := k.drain
-		k.share = shareOf(credit, len(c.parts))
+		k.share = shareOf(credit, len(c.parts()))
 		k.drain = drain || credit == 0
 		k.recall = false
 		if k.drain || wasDrain || k.limit != p.limitLocked() {
@@ -102,7 +102,7 @@ func (c *queueConsumer) reshareLocked() {
 
 // eachAttached calls f with the session's lock, for each partition in which the consumer gets deliveries.
 func (c *queueConsumer) eachAttached(f func(*partitionConsumer)) {
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		p.session.mu.Lock()
 		if p.attachedLocked() {
 			f(p)

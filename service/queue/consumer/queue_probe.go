@@ -58,7 +58,7 @@ func (c *queueConsumer) startProbeLocked() {
 	c.probe.wanted = true
 	if !c.probe.asking {
 		c.probe.asking = true
-		c.parts[0].session.s.Go(c.runProbe)
+		c.parts()[0].session.s.Go(c.runProbe)
 	}
 }
 
@@ -90,11 +90,11 @@ func (c *queueConsumer) runProbe() {
 // isEmpty reports whether the leaders confirm that no message is ready. None may be unacknowledged either, because it
 // could be on its way to this link.
 func (c *queueConsumer) isEmpty() bool {
-	s := c.parts[0].session.s
+	s := c.parts()[0].session.s
 	ctx, cancel := context.WithTimeout(s.Ctx, probeWait)
 	defer cancel()
 
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		if st, err := s.rpc.Status(ctx, p.session.key); err != nil || st.Ready > 0 || st.Unacked > 0 {
 			return false
 		}
@@ -104,7 +104,7 @@ func (c *queueConsumer) isEmpty() bool {
 
 // Available implements Link.
 func (c *queueConsumer) Available(ctx context.Context) (messages int64, known bool) {
-	for _, p := range c.parts {
+	for _, p := range c.parts() {
 		st, err := p.session.s.rpc.Status(ctx, p.session.key)
 		if err != nil {
 			return 0, false

@@ -78,6 +78,14 @@ func newSession(s *Consumers, key meta.PartitionKey) *session {
 	}
 }
 
+// registerLocked gives a consumer its ID in the session.
+func (x *session) registerLocked(p *partitionConsumer) {
+	x.nextID++
+	p.id = x.nextID
+	x.parts[p.id] = p
+	x.s.rememberClient(p)
+}
+
 // addLocked numbers a command and queues it. The first command opens a session.
 func (x *session) addLocked(c ledger.Command) {
 	if x.number == 0 {

@@ -187,7 +187,7 @@ func TestFreshInEachWatch(t *testing.T) {
 	woken := 0
 	c := &queueConsumer{o: Consume{Wake: func() { woken++ }}}
 	p := &partitionConsumer{session: x, consumer: c, id: 1}
-	c.parts = []*partitionConsumer{p}
+	c.partitions.Store(&[]*partitionConsumer{p})
 	x.parts[1] = p
 	x.addLocked(p.attachCommand())
 
@@ -234,7 +234,7 @@ func TestDeliveriesOfAnEndedSessionAreReclaimed(t *testing.T) {
 		x.sending = true // nothing is sent
 		c := &queueConsumer{o: Consume{Wake: func() {}}}
 		p := &partitionConsumer{session: x, consumer: c, id: 1, once: once}
-		x.parts[1], c.parts = p, []*partitionConsumer{p}
+		x.parts[1], c.parts() = p, []*partitionConsumer{p}
 		p.attachLocked()
 		x.receiveLocked(1, rpc.Delivery{Number: 1, Count: 1})
 		c.Settle(Acked, 1)
@@ -258,7 +258,7 @@ func TestRuleQ3CutOffGatewayStopsDelivering(t *testing.T) {
 		s.sessions[x.key] = x
 		c := &queueConsumer{o: Consume{Prefetch: 2, Wake: func() {}}}
 		p := &partitionConsumer{session: x, consumer: c, id: 1}
-		c.parts, x.parts[1] = []*partitionConsumer{p}, p
+		c.parts(), x.parts[1] = []*partitionConsumer{p}, p
 		x.addLocked(p.attachCommand())
 
 		answer := openSession(x)

@@ -35,15 +35,15 @@ func (c *queueConsumer) growPrefetchLocked() {
 // setExtraLocked sets c.extra, and counts that many messages as stored state of this broker.
 func (c *queueConsumer) setExtraLocked(extra int64) {
 	if change := extra - c.extra.Swap(extra); change != 0 {
-		c.parts[0].session.s.Memory.AddStored(change * unackedBytes)
+		c.parts()[0].session.s.Memory.AddStored(change * unackedBytes)
 	}
 }
 
 // ledgersAreFull reports whether this broker, or one with a replica of the queue, has no room for more deliveries.
 func (c *queueConsumer) ledgersAreFull() bool {
-	s := c.parts[0].session.s
+	s := c.parts()[0].session.s
 	level := s.Memory.StoredLevel()
-	if t := s.Node.Image().TopicByID(c.parts[0].session.key.Topic); t != nil {
+	if t := s.Node.Image().TopicByID(c.parts()[0].session.key.Topic); t != nil {
 		for i := range t.Partitions {
 			for _, r := range t.Partitions[i].Replicas {
 				level = max(level, s.Node.StoredLevel(r.Node))
@@ -59,7 +59,7 @@ func (c *queueConsumer) pauseLocked() {
 	if c.paused {
 		return
 	}
-	x := c.parts[0].session
+	x := c.parts()[0].session
 	x.s.Memory.Holdups.Note(x.s.Node.Image().TopicByID(x.key.Topic).Holdup(holdup.Memory))
 
 	c.paused = true

@@ -151,9 +151,6 @@ func (l *Letter) ExceededDeliveryLimit() bool {
 	})
 }
 
-// RedrivenHeader counts how often a message was moved out of a dead-letter queue.
-const RedrivenHeader = "balsa-redriven"
-
 // Revive undoes New. It returns the message with the exchange and routing key that it had before it was last
 // dead-lettered, and the queue that dead-lettered it. The dead-letter headers and the delivery count are removed. The
 // expiration is not restored. The queue name is empty if m was never dead-lettered.
@@ -178,8 +175,8 @@ func Revive(m *message.Message) (revived message.Message, queue string, err erro
 	maps.DeleteFunc(p.Headers, func(name string, _ any) bool {
 		return name == deathHeader || name == message.HeaderLetterAt || name == "x-delivery-count" || strings.HasPrefix(name, "x-first-death-") || strings.HasPrefix(name, "x-last-death-")
 	})
-	before, _ := fieldtable.Integer(p.Headers[RedrivenHeader])
-	p.Headers[RedrivenHeader] = before + 1
+	before, _ := fieldtable.Integer(p.Headers[message.HeaderRedriven])
+	p.Headers[message.HeaderRedriven] = before + 1
 	revived.Properties = p.Append(nil)
 	return revived, queue, nil
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/protocol/record"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
-	"github.com/balsa-broker/balsa/service/queue/deadletter"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 )
@@ -43,8 +42,8 @@ func (m *mover) restoreRecord(properties []byte, letter *moving) (retried bool) 
 	if fresh == nil {
 		return false
 	}
-	count, _ := message.HeaderText(letter.message.Properties, deadletter.RedrivenHeader)
-	fresh.Headers = append(fresh.Headers, record.Header{Key: []byte(deadletter.RedrivenHeader), Value: []byte(count)})
+	count, _ := message.HeaderText(letter.message.Properties, message.HeaderRedriven)
+	fresh.Headers = append(fresh.Headers, record.Header{Key: []byte(message.HeaderRedriven), Value: []byte(count)})
 	letter.message.Kafka = fresh
 	if letter.message.Body == nil { // a null value would delete its key from a compacted topic
 		letter.message.Body = []byte{}

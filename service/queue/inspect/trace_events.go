@@ -99,6 +99,8 @@ func (m *transition) arriving() api.TraceEvent {
 			return api.TraceEvent{What: "asked", Question: to.Due - leader.Undecided}
 		case to.Due == leader.Undecided:
 			return api.TraceEvent{What: "waiting", Reason: "decision"}
+		case to.Due >= leader.Held:
+			return api.TraceEvent{What: "waiting", Reason: "key"}
 		}
 		return api.TraceEvent{What: "delayed", Until: to.Due}
 	case ledger.StateBlocked:
@@ -125,6 +127,8 @@ func (m *transition) removal() api.TraceEvent {
 		return api.TraceEvent{}
 	case c.Kind == ledger.Admit:
 		return api.TraceEvent{What: "removed", Reason: "filtered"}
+	case m.from.State == ledger.StateNew && c.Kind == 0 && m.state.Setting(ledger.DedupSize) > 0:
+		return api.TraceEvent{What: "removed", Reason: "duplicate"}
 	case c.Kind == ledger.EndDelay && c.Discard:
 		if m.from.Due >= leader.Undecided {
 			// This is a half message that was rolled back, or the message that carried a commit or rollback decision.

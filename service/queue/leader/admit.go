@@ -19,8 +19,8 @@ import (
 
 // admitter performs admission: it reads the new messages of a queue, and logs their priorities, delays and keys in
 // ledger.Admit commands. The ledger delivers a message only after it is admitted. Only queues with priorities, delayed
-// messages, ordering by key, a filter or Kafka transactions need admission. The mutex guards x.running, x.step and
-// x.needs.
+// messages, ordering by key, a filter, deduplication or Kafka transactions need admission. The mutex guards x.running,
+// x.step and x.needs.
 type admitter struct {
 	mu      sync.Mutex
 	running bool
@@ -79,11 +79,14 @@ func (l *Leadership) admitAll() {
 		}
 		var unread int64
 		l.View(func(state *ledger.Ledger) { unread = state.Unadmitted() })
-		if noRoom := errors.Is(err, errNoRoom); unread == 0 || noRoom || !l.Active() {
+		noRoom, behind := errors.Is(err, errNoRoom), errors.Is(err, errAncestor)
+		if unread == 0 || noRoom || behind || !l.Active() {
 			x.running = false // the next change of the ledger starts admitAll again
 			x.mu.Unlock()
 			if noRoom {
 				l.schedule(readRetry) // other queues can make room too
+			} else if behind {
+				l.schedule(clockRetry)
 			}
 			return
 		}
@@ -106,23 +109,36 @@ func (l *Leadership) admitStep() (next int64, err error) {
 	}
 	var end int64
 	l.View(func(state *ledger.Ledger) { next, end = state.Next(), state.End() })
+	end, ancestors, err := l.awaitAncestors(limits, next, end)
+	if err != nil {
+		return next, err
+	}
+
 	var x admitCommands
 	err = l.admit(&x, limits, next, end)
 	if len(x.commands) == 0 {
 		return next, err
 	}
+	if len(ancestors) > 0 {
+		if err := l.consultAncestors(&x, ancestors); err != nil {
+			return next, err
+		}
+	}
+
 	if err := l.propose(&proposal{commands: x.commands}); err != nil {
 		return next, err
 	}
 	l.countDropped(drops.Filtered, x.filtered)
+	l.countDropped(drops.Duplicate, x.duplicates)
 	return next, nil
 }
 
 // admitCommands collects the commands of one step.
 type admitCommands struct {
-	commands []ledger.Command
-	size     int   // the number of admissions and Relocate commands
-	filtered int64 // the messages that the commands discard for the queue's filter
+	commands   []ledger.Command
+	size       int   // the number of admissions and Relocate commands
+	filtered   int64 // the messages that the commands discard for the queue's filter
+	duplicates int64 // those that they discard because an older partition has had their IDs
 }
 
 // add applies the admission a to n records, starting at the given offset. That offset must directly follow the records
@@ -182,7 +198,7 @@ func (l *Leadership) admit(x *admitCommands, limits *options.Queue, next, end in
 				x.commands = append(x.commands,
 					ledger.Command{Kind: ledger.Relocate, First: m.origin.offset, Until: m.origin.due, Copy: m.offset})
 				x.size++
-			case m.origin != nil:
+			case m.origin != nil && !l.orphaned(m):
 				x.add(m.offset, 1, absent)
 			case match == nil || match.Match(&m.message):
 				a := m.admission(limits, l.s.Node.Image())
@@ -221,6 +237,10 @@ func (m *stored) admission(l *options.Queue, img *meta.Image) (a ledger.Admissio
 	a.Due = m.due(l)
 	if l.Ledger[ledger.OrderByKey] != 0 && len(m.key) > 0 {
 		a.Key = keyNumber(m.key)
+	}
+	a.ID = m.id(l)
+	if a.ID != (ledger.ID{}) {
+		a.At = m.time
 	}
 	return a
 }

@@ -82,6 +82,15 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 		if l.currentLimits(); !l.settingsLogged() && !l.asleepAndEmpty() {
 			err = rpc.ErrNotLeader
 		}
+	case rpc.OpLineage:
+		if q := rpc.ReadQuestion(&r); !r.Bad {
+			return l.serveLineage(ctx, q)
+		}
+	case rpc.OpRewind:
+		if since, preview := r.Varint(), r.Byte() != 0; !r.Bad {
+			done, err := l.rewind(ctx, since, preview)
+			return done.Append(nil), err
+		}
 	case rpc.OpPurge:
 		st.Removed, err = l.purge(ctx)
 	case rpc.OpClose, rpc.OpReopen:

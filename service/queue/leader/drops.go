@@ -17,6 +17,7 @@ import (
 var dropReasons = [...]drops.Reason{
 	ledger.ReasonPurged: drops.Purged, ledger.ReasonRejected: drops.Rejected, ledger.ReasonExpired: drops.Expired,
 	ledger.ReasonMaxLength: drops.MaxLength, ledger.ReasonDeliveryLimit: drops.DeliveryLimit,
+	ledger.ReasonDuplicate: drops.Duplicate,
 }
 
 func (m *Replica) countDropped(reason drops.Reason, messages int64) {

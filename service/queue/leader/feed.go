@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/work"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -238,6 +239,7 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 	var skipped []ledger.Command
 	unreadable := false
 	delivered := 0 // bytes
+	withOffsets := len(list) > 0 && l.s.Node.Image().Feature(meta.FeatureBalsa) >= meta.GrowthLevel
 	for _, id := range full {
 		b = t.appendFull(b, id, window)
 	}
@@ -284,6 +286,9 @@ func (w *deliveryFeed) deliver(b []byte, l *Leadership, window int) (_ []byte, m
 			m.message.Annotate(a.annotations)
 			b = reserve(b, &m.message, len(list)-i, min(w.limit-len(b), window))
 			b = rpc.AppendDelivery(b, a.consumer, &a.Delivery, &m.message)
+			if withOffsets {
+				b = rpc.AppendOffset(b, a.Offset)
+			}
 			delivered += m.message.Size()
 		}
 		t.noteSent(&a, m.message.Size())

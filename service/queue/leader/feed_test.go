@@ -50,7 +50,7 @@ func TestElectedEpochRisesOnlyAfterAGap(t *testing.T) {
 
 func TestPollsTakeTurnsInTheOrderOfTheirNumbers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(host.New(nil, nil), nil, nil, nil, 0)
+		s := New(&rpc.Client{Host: host.New(nil, nil)}, nil, nil, nil, 0)
 		w := s.feedOf(7, 1, 1, 1)
 		if s.feedOf(7, 1, 1, rpc.MaxPolls+1) != nil || s.feedOf(7, 1, 2, 2) != nil {
 			t.Fatal("a poll beyond those in flight, or of an unknown feed, is accepted")

@@ -13,6 +13,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // Decided half messages take no memory, also while an older one waits.
@@ -82,7 +83,7 @@ func TestRuleQ3PausedLeaderDistrustsItsWatches(t *testing.T) {
 }
 
 func TestAnEntryWakesOnlyTheFeedsOfGatewaysWithASession(t *testing.T) {
-	s := New(host.New(nil, nil), nil, nil, nil, 0)
+	s := New(&rpc.Client{Host: host.New(nil, nil)}, nil, nil, nil, 0)
 	with, without := s.feedOf(7, 1, 1, 1), s.feedOf(8, 1, 1, 1)
 	m := NewReplica(s, &meta.Topic{Queue: &meta.Queue{Durable: true}}, 0)
 	m.leadership.Store(&Leadership{Replica: m})

@@ -19,6 +19,7 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 	"github.com/balsa-broker/balsa/service/queue/rules"
 	"github.com/balsa-broker/balsa/service/queue/topology"
 	"github.com/balsa-broker/balsa/service/queue/wake"
@@ -47,6 +48,7 @@ type Leaders struct {
 	*host.Host
 	Counters Counters
 
+	rpc           *rpc.Client
 	publisher     Publisher
 	topology      *topology.Topology
 	waker         *wake.Waker
@@ -75,9 +77,10 @@ type Leaders struct {
 
 // New returns the Leaders of a broker. Its method Machine may be called before Start. The argument reopenAfter is how
 // long a queue stays closed if its deletion is never finished; 0 selects the default.
-func New(h *host.Host, p Publisher, t *topology.Topology, w *wake.Waker, reopenAfter time.Duration) *Leaders {
+func New(c *rpc.Client, p Publisher, t *topology.Topology, w *wake.Waker, reopenAfter time.Duration) *Leaders {
+	h := c.Host
 	s := &Leaders{
-		Host: h, publisher: p, topology: t, waker: w, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
+		Host: h, rpc: c, publisher: p, topology: t, waker: w, closedTimeout: cmp.Or(reopenAfter, closedTimeout),
 		leaderships: map[meta.PartitionKey]*Leadership{}, feeds: map[int32]*deliveryFeed{}, contacts: map[int32]contact{},
 	}
 	s.rooms.pool = &h.Memory.Forwarded

@@ -27,6 +27,7 @@ type Leadership struct {
 	messages    messageCache
 	maintenance maintenance
 	admitter    admitter
+	lineage     lineage
 	republisher republisher
 	oldest      oldestCache
 	meter       meter

@@ -172,8 +172,10 @@ func (l *Leadership) maintainOnce() {
 		return
 	}
 	l.admitIfNeeded() // the leadership may have begun before the broker started to serve
+	l.releaseIfNeeded()
 	now, trusted := l.clock()
 	l.releaseDue(now, trusted)
+	l.forgetExpiredIDs(now, trusted)
 	l.expire(l.ctx, limits)
 	l.enforceMaxLength(limits)
 	l.enforceMaxBytes(limits)
@@ -193,13 +195,15 @@ type ledgerSummary struct {
 	unread      int64 // messages that await admission
 	counted     int64 // ready messages that count against x-max-length
 	next        int64 // see ledger.Ledger.Next
+	lastDue     int64 // see ledger.Ledger.LastDue
+	idsDue      int64 // see ledger.Ledger.IDsDue
 }
 
 func summarize(state *ledger.Ledger) ledgerSummary {
 	due, _ := state.NextDue()
 	return ledgerSummary{
 		state.Ready(), state.Dead(), due, int64(state.Consumers()), state.Unadmitted(), counted(state),
-		state.Next(),
+		state.Next(), state.LastDue(), state.IDsDue(),
 	}
 }
 
@@ -218,6 +222,12 @@ func (l *Leadership) ledgerChanged(a ledgerSummary) {
 	}
 	if a.due > 0 {
 		l.scheduleAt(min(a.due, l.messages.ahead.nextPass(a.due)))
+	}
+	if a.lastDue >= Held {
+		l.startReleasing()
+	}
+	if a.idsDue > 0 && l.large.Load() {
+		l.scheduleAt(a.idsDue + forgetIDsAfter)
 	}
 	if l.half && a.next > l.maintenance.examined.Load() {
 		l.schedule(0)

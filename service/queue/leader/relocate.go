@@ -99,6 +99,12 @@ func (l *Leadership) replaces(c *stored, end int64) bool {
 		bytes.Equal(message.AppendRecord(nil, 0, 0, nil, &old.message), message.AppendRecord(nil, 0, 0, nil, &c.message))
 }
 
+// orphaned reports whether the copy c is all that a rewind has left of its message.
+func (l *Leadership) orphaned(c *stored) (orphaned bool) {
+	l.View(func(state *ledger.Ledger) { orphaned = state.Orphaned(c.offset, c.origin.offset) })
+	return orphaned && !l.half
+}
+
 // relocateIfDue starts l.relocate in the background, at most once per relocateEvery.
 func (l *Leadership) relocateIfDue(now time.Time) {
 	x := &l.relocation
@@ -155,6 +161,9 @@ func (l *Leadership) relocate() {
 	}
 	x.copied = 0
 	complete := l.eachStored(offsets, end, func(m *stored, r *record.Record) bool {
+		if l.hasLeft(m) {
+			return true
+		}
 		var headers []record.Header
 		r.Headers(func(h record.Header) bool { headers = append(headers, h); return true })
 		from := fmt.Appendf(nil, "%d %d %d %d", m.offset, dues[m.offset], m.first(), m.time)
@@ -181,7 +190,7 @@ func (l *Leadership) pinningMessages(beyond int64) (dues map[int64]int64, start,
 		}
 		dues = map[int64]int64{}
 		state.EachDelayed(func(offset, due int64) bool {
-			if due > beyond && offset <= start+(end-start)/2 {
+			if due > beyond && due < Held && offset <= start+(end-start)/2 {
 				dues[offset] = due
 			}
 			return true

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/admin"
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/cluster/testbed"
 	"github.com/balsa-broker/balsa/internal/testkit"
@@ -137,4 +139,31 @@ func testRuleQ18ACopyCountsInsteadOfItsOriginal(t *testing.T) {
 		}
 	}
 	WantEmpty(t, s, "jobs")
+}
+
+// The original lies before the time of the rewind, so only its copy is admitted again.
+func TestRewindKeepsARelocatedMessage(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s, l := smallSegments(t)
+		produce(t, s, l, "delayed", "balsa-delay", "3600000")
+		testkit.Must(t, s.Sleep(time.Second))
+		since := time.Now()
+		for range 10 {
+			PublishBodies(t, s, "jobs", "", strings.Repeat("x", 1<<19))
+			GetOne(t, s, "jobs", Acked)
+		}
+		testkit.Until(t, "the message is relocated", func() bool {
+			l.Relocate()
+			offsets, _ := delayedIn(l)
+			return offsets[0] > 0
+		})
+
+		Configure(t, s, "jobs", "retention.ms", "86400000")
+		done, err := s.RewindQueue(t.Context(), "/", "jobs", "", api.RewindRequest{Since: since})
+		testkit.Must(t, err)
+		GetBodies(t, s, "jobs", int(done.Messages))
+		WantEmpty(t, s, "jobs")
+		testkit.Must(t, s.Sleep(time.Hour))
+		WantText(t, fmt.Sprint(GetBodies(t, s, "jobs", 1)), "[delayed]")
+	})
 }

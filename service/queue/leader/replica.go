@@ -83,7 +83,7 @@ func NewReplay(s *Leaders, t *meta.Topic, p int32) *Replica {
 func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	m.mu.Lock()
 	var response any
-	wasStandby := m.ledger.Standby()
+	wasStandby, wasNext := m.ledger.Standby(), m.ledger.Next()
 	if e.Type == segment.Gap {
 		m.ledger.Gap(e.NextOffset)
 	} else if e.Type == segment.Batch && record.Batch(e.Header).Control() {
@@ -105,6 +105,9 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 	if l := m.leadership.Load(); l != nil {
 		if wasStandby && !m.standby.Load() {
 			l.s.Go(l.forgetOptions) // the standby has ignored some settings
+		}
+		if seen.next < wasNext {
+			l.s.Go(l.noticeRewind)
 		}
 		l.countLedgerDrops(&dropped)
 		l.touch()

@@ -39,6 +39,11 @@ func (l *Leadership) forgetRecords() {
 	t.halves = nil
 	t.examined.Store(0)
 	t.headChecked.Store(false)
+	l.forgetBacklog()
+}
+
+func (l *Leadership) forgetBacklog() {
+	t := &l.maintenance
 	t.backlogMu.Lock()
 	defer t.backlogMu.Unlock()
 	t.backlog = backlogBytes{}

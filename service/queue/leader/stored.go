@@ -13,8 +13,8 @@ import (
 )
 
 // This file keeps the ledgers within the memory of every broker that has a replica. When one of those brokers is full,
-// the leader refuses clients' delayed and prioritized messages. When one is overfull, it also stops admitting what it
-// could not refuse, which then waits in the log.
+// the leader refuses clients' delayed and prioritized messages, and those whose IDs it would have to remember. When one
+// is overfull, it also stops admitting what it could not refuse, which then waits in the log.
 
 const (
 	// smallLedger is the size up to which a ledger may always grow, so that one queue does not stop the others.
@@ -90,10 +90,12 @@ func (l *Leadership) refusedPrefix(b record.Batch, trusted bool) (refused bool, 
 
 	parser, img := l.parser(), l.s.Node.Image()
 	now, _ := l.s.Clock()
+	var idsGrow bool
+	l.View(func(state *ledger.Ledger) { idsGrow = int64(state.IDs()) < limits.Ledger[ledger.DedupSize] })
 	_ = record.ForEach(b, record.Limits{}, func(r *record.Record) bool { // already validated
 		m := stored{time: now, message: parser.Parse(r)}
 		a := m.admission(limits, img)
-		costly := (a.Due > now || a.Priority > 0) && (!trusted || !m.message.Letter)
+		costly := (a.Due > now || a.Priority > 0 || (idsGrow && a.ID != ledger.ID{})) && (!trusted || !m.message.Letter)
 		if l.half { // a decision frees memory
 			_, decision, _ := m.message.Half()
 			costly = costly && decision == ""

@@ -78,6 +78,7 @@ func (l *Ledger) Apply(frame []byte) (removed int64, err error) {
 	l.once = l.once[:0]
 	removed = l.removed
 	l.trim()
+	l.expireIDs()
 	return removed, nil
 }
 
@@ -343,8 +344,16 @@ func (l *Ledger) admit(list []Admission) {
 			if l.pending() >= l.pendingLimit {
 				return
 			}
+			if a.ID != (ID{}) && l.IsDuplicate(a.ID, a.At) {
+				l.next++
+				l.removed++
+				l.addDropped(ReasonDuplicate, 1)
+				continue
+			}
+
 			r := l.takeNext(0)
 			r.priority = a.Priority
+			l.remember(&a, r.offset)
 			if !l.byKey || a.Key == 0 || !l.keys.block(a.Key, r, a.Due) {
 				l.offer(r, a.Due)
 			}

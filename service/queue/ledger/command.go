@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/balsa-broker/balsa/internal/binfields"
 )
@@ -47,6 +48,7 @@ const (
 	ReasonDeliveryLimit
 	ReasonForward    // the record is forwarded, not dead-lettered; see the Forward setting
 	ReasonUnanswered // the leader has stopped waiting for the decision on a half message
+	ReasonDuplicate  // only in Dropped, because a duplicate is never dead-lettered
 )
 
 // Setting identifies what a Set command changes.
@@ -108,6 +110,18 @@ const (
 	Paused
 	// Standby makes the ledger follow another cluster, or ends that: see StandbyOn.
 	Standby
+	// DedupSize is how many IDs the ledger remembers. It discards a record whose Admission repeats one of them. The
+	// default is 0. This and the following settings need balsa.version 24.
+	DedupSize
+	// DedupWindow is the time in ms for which an ID counts after its record has arrived. With 0, the default, it counts
+	// until that record is settled.
+	DedupWindow
+	// Independent is 1 once a partition that was added to its queue need not consult the older ones. The ledger only
+	// records it for the leader.
+	Independent
+	// Replay makes all records from the given offset on ready, as if they had never been admitted. All sessions end.
+	// Unlike with Start, the unsettled records below that offset stay.
+	Replay
 
 	// SettingsEnd is one above the last setting.
 	SettingsEnd
@@ -217,6 +231,8 @@ type Admission struct {
 	Priority uint8  // higher priorities are delivered first
 	Due      int64  // the earliest delivery in Unix ms; 0: immediately
 	Key      uint64 // the hash of the ordering key, for OrderByKey; 0: no key
+	ID       ID     // see the setting DedupSize
+	At       int64  // with an ID: the time of the record's arrival in Unix ms
 }
 
 const (
@@ -248,6 +264,7 @@ var ErrCorrupt = errors.New("ledger: invalid or unsupported data")
 //	reschedule:  10, offset, until ±, due
 //	dead-letter: 11, offset, until ±
 //	relocate:    12, offset, until ±, the copy's offset
+//	admit:       13, as with 7, but with 32 * n, and the flag 16 for: ID (16 bytes), the time of arrival
 //	settle:      16 + outcome, consumer, ranges
 //	settle:      32 + outcome, consumer, due ±, ranges
 //	settle:      48 + outcome, consumer, n - 1. It settles the n numbers after the consumer's last settled one
@@ -266,6 +283,7 @@ const (
 	itemReschedule = 10
 	itemDeadLetter = 11
 	itemRelocate   = 12
+	itemAdmitIDs   = 13
 	itemSettle     = 16
 	itemDelayed    = 32
 	itemNext       = 48
@@ -281,6 +299,7 @@ const (
 	admitPriority = 2
 	admitDue      = 4
 	admitKey      = 8
+	admitID       = 16
 )
 
 // AppendFrame appends a frame for Apply to dst. The argument `time` is the leader's clock in Unix ms. AppendFrame
@@ -415,7 +434,7 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	case Set:
 		return binary.AppendVarint(append(b, itemSet, byte(c.Setting)), c.Value)
 	case Admit:
-		return appendAdmissions(binary.AppendUvarint(append(b, itemAdmit), uint64(c.First)), c.Admitted)
+		return appendAdmit(b, c.First, c.Admitted)
 	case EndDelay:
 		b = binary.AppendUvarint(append(b, itemEndDelay+flag(c.Discard, 1)), uint64(c.First))
 		return binary.AppendVarint(b, c.Until)
@@ -432,13 +451,24 @@ func (e *encoder) append(b []byte, c *Command) []byte {
 	panic(fmt.Sprintf("ledger: a command of kind %d", c.Kind))
 }
 
-func appendAdmissions(b []byte, list []Admission) []byte {
+// admitShift returns the number of bits that the flags of each admission have in an item.
+func admitShift(item byte) byte { return 4 + flag(item == itemAdmitIDs, 1) }
+
+func appendAdmit(b []byte, first int64, list []Admission) []byte {
 	if len(list) == 0 || len(list) > MaxRanges {
 		panic(fmt.Sprintf("ledger: a command with %d admissions", len(list)))
 	}
+	item := byte(itemAdmit)
+	if slices.ContainsFunc(list, func(a Admission) bool { return a.ID != ID{} }) {
+		item = itemAdmitIDs
+	}
+
+	b = binary.AppendUvarint(append(b, item), uint64(first))
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, a := range list {
-		b = binary.AppendUvarint(b, uint64(a.N)<<4|uint64(flag(a.Discard, admitDiscard)|flag(a.Priority > 0, admitPriority)|flag(a.Due != 0, admitDue)|flag(a.Key != 0, admitKey)))
+		flags := flag(a.Discard, admitDiscard) | flag(a.Priority > 0, admitPriority) | flag(a.Due != 0, admitDue) |
+			flag(a.Key != 0, admitKey) | flag(a.ID != ID{}, admitID)
+		b = binary.AppendUvarint(b, uint64(a.N)<<admitShift(item)|uint64(flags))
 		if a.Priority > 0 {
 			b = append(b, a.Priority)
 		}
@@ -447,6 +477,9 @@ func appendAdmissions(b []byte, list []Admission) []byte {
 		}
 		if a.Key != 0 {
 			b = binary.BigEndian.AppendUint64(b, a.Key)
+		}
+		if flags&admitID != 0 {
+			b = binary.AppendUvarint(append(b, a.ID[:]...), uint64(max(a.At, 0)))
 		}
 	}
 	return b

@@ -79,9 +79,9 @@ func (d *decoder) command(item byte) bool {
 	case itemSet:
 		c.Kind, c.Setting, c.Value = Set, Setting(r.Byte()), r.Varint()
 		d.must(c.Setting > 0 && c.Setting < SettingsEnd)
-	case itemAdmit:
+	case itemAdmit, itemAdmitIDs:
 		c.Kind, c.First = Admit, d.offset()
-		d.readAdmissions()
+		d.readAdmissions(admitShift(item))
 	case itemEndDelay, itemDiscard:
 		c.Kind, c.Discard, c.First, c.Until = EndDelay, item == itemDiscard, d.offset(), r.Varint()
 	case itemReschedule:
@@ -121,14 +121,14 @@ func (d *decoder) offset() int64 {
 	return int64(offset)
 }
 
-func (d *decoder) readAdmissions() {
+func (d *decoder) readAdmissions(shift byte) {
 	n := d.r.Uvarint()
 	d.must(n > 0 && n <= MaxRanges)
 	d.list = d.list[:0]
 	for ; n > 0 && !d.r.Bad; n-- {
 		head := d.r.Uvarint()
-		a := Admission{N: uint32(head >> 4), Discard: head&admitDiscard != 0}
-		d.must(uint64(a.N) == head>>4 && a.N > 0)
+		a := Admission{N: uint32(head >> shift), Discard: head&admitDiscard != 0}
+		d.must(uint64(a.N) == head>>shift && a.N > 0)
 		if head&admitPriority != 0 {
 			a.Priority = d.r.Byte()
 		}
@@ -137,6 +137,10 @@ func (d *decoder) readAdmissions() {
 		}
 		if head&admitKey != 0 {
 			a.Key = d.r.Uint64()
+		}
+		if head&(1<<shift-1)&admitID != 0 {
+			copy(a.ID[:], d.r.Bytes(len(a.ID)))
+			a.At = d.offset()
 		}
 		d.list = append(d.list, a)
 	}

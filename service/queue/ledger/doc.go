@@ -47,6 +47,11 @@
 // half messages, which wait as delayed records. Relocate replaces it with a copy at the end of the log, so that Start
 // can advance.
 //
+// # Duplicates
+//
+// An Admission can carry the ID of a message. With DedupSize, the ledger remembers the last IDs, and discards a record
+// that repeats one.
+//
 // # Standby
 //
 // Image returns what another cluster needs to continue with the records. There, a ledger with the setting Standby

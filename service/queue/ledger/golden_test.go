@@ -90,13 +90,7 @@ func writeLog(t *testing.T, path string) {
 		} else if l.Standby() && r.IntN(4) == 0 {
 			frame = follow(t, l, source)
 		} else {
-			var commands []Command
-			for range r.IntN(4) {
-				commands = append(commands, someCommand(r, n, commands))
-			}
-			time := n.time + r.Int64N(5)
-			frame, _ = l.AppendFrame(nil, time, commands)
-			n.apply(time, commands)
+			frame = randomFrame(r, source, n)
 			for _, each := range []*Ledger{l, source} {
 				if _, err := each.Apply(frame); err != nil {
 					t.Fatal(err)

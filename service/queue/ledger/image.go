@@ -13,11 +13,10 @@ import (
 // the settings that follow from a queue's options. Unacknowledged records are ready in it. An image does not change
 // with the time or with new records, so that an idle queue keeps its digest.
 //
-//	image:   version (1 byte), header, entries
+//	image:   version (1 byte), header, entries; if there are remembered IDs, those as in writer.ids
 //	header:  next, redelivered below, purged, needs admission (1 byte), the periods of TTL as in a snapshot
-//	entries: count; for each, by offset: offset - the previous offset, the record as in a snapshot, flags (1 byte: 1
-//	due,
-//	         2 key, 4 annotations, 8 blocked), then the flagged fields: due ±, key, annotations
+//	entries: count; for each, by offset: offset - the previous offset, the record as in a snapshot, flags (1 byte:
+//	         1 due, 2 key, 4 annotations, 8 blocked), then the flagged fields: due ±, key, annotations
 const (
 	imageVersion = 1
 
@@ -46,11 +45,13 @@ func DigestOf(encoded []byte) Digest {
 	return max(Digest(binary.BigEndian.Uint64(sum[:])), ownDigest+1)
 }
 
-// Image holds an image before it is encoded. It shares nothing that changes with its ledger.
+// Image holds an image before it is encoded. It shares nothing that changes with its ledger, which never overwrites
+// an ID.
 type Image struct {
 	header
 	entries     []imageEntry
 	annotations map[int64]Annotations
+	ids         []seenID
 	unwritten   bool
 }
 
@@ -75,7 +76,7 @@ func (l *Ledger) Image() *Image {
 	m := &Image{
 		header:  header{l.next, l.redeliveredBelow, l.purged, l.needsAdmission, l.ttls},
 		entries: make([]imageEntry, 0, l.unacked+l.pending()), annotations: map[int64]Annotations{},
-		unwritten: l.end == 0,
+		ids: l.seen.list, unwritten: l.end == 0,
 	}
 	add := func(r record, due int64) bool {
 		r.mark &^= immediate
@@ -97,9 +98,9 @@ func (l *Ledger) Image() *Image {
 	return m
 }
 
-func (m *Image) sort() {
-	slices.SortFunc(m.entries, func(a, b imageEntry) int { return cmp.Compare(a.offset, b.offset) })
-}
+func (m *Image) sort() { slices.SortFunc(m.entries, byOffset) }
+
+func byOffset(a, b imageEntry) int { return cmp.Compare(a.offset, b.offset) }
 
 // Encode returns the bytes of the image. Equal states give equal bytes.
 func (m *Image) Encode() []byte {
@@ -110,6 +111,9 @@ func (m *Image) Encode() []byte {
 	w := writer{b: append(make([]byte, 0, 64+5*len(m.entries)), imageVersion), extended: true}
 	w.header(&m.header)
 	w.entries(m.entries, m.annotations)
+	if len(m.ids) > 0 {
+		w.ids(m.ids)
+	}
 	return w.b
 }
 
@@ -160,6 +164,10 @@ func decodeImage(encoded []byte, end int64) (*Image, error) {
 	r.must(r.Byte() == imageVersion)
 	m.header = r.header()
 	m.entries = r.entries(m.annotations)
+	if len(r.Rest) > 0 {
+		r.l.next = m.next
+		m.ids = r.ids()
+	}
 	if r.Bad || len(r.Rest) > 0 || !m.consistent() {
 		return nil, fmt.Errorf("%w: an image that does not fit a log of %d records", ErrCorrupt, end)
 	}

@@ -227,7 +227,7 @@ func (t *Tracker) Cause(frame []byte) Command {
 	for d.next() {
 		c := d.c
 		switch {
-		case c.Kind == Set && c.Setting == Start:
+		case c.Kind == Set && (c.Setting == Start || c.Setting == Replay):
 			return c
 		case t.Location.State == StateUnacked && t.endsDelivery(&c, d.follows):
 			return c

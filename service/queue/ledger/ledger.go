@@ -56,6 +56,7 @@ type Ledger struct {
 	forward        bool
 	keepFailed     bool  // implies linked
 	paused         bool  // implies linked
+	independent    bool  // implies linked
 	ttls           *TTLs // a value other than nil implies linked
 	extended       bool  // a setting or priority that needs balsa.version 7 was used
 	linked         bool  // credit or annotations were used, which need balsa.version 14; implies extended
@@ -71,6 +72,7 @@ type Ledger struct {
 	delayed   pendingList
 	keys      keys
 	annotated annotated
+	seen      seen // any setting or entry implies linked
 
 	// Derived from the fields above.
 	unsettled unsettled
@@ -91,7 +93,7 @@ type Ledger struct {
 
 // Dropped counts, by Reason, the records that were settled without being acknowledged or republished. Purged records
 // count only if their frame also has the setting Purged.
-type Dropped [ReasonUnanswered + 1]int64
+type Dropped [ReasonDuplicate + 1]int64
 
 func (l *Ledger) addDropped(reason Reason, records int64) {
 	if l.dropped == nil {
@@ -176,7 +178,7 @@ const recordBytes = 32
 func (l *Ledger) Memory() int64 {
 	const perKey, perConsumer = 200, 300
 	return recordBytes*int64(l.unacked+l.pending()) + perKey*int64(len(l.keys.heads)) + perConsumer*int64(l.known) +
-		int64(l.annotated.size) + perKey*int64(len(l.annotated.byOffset))
+		int64(l.annotated.size) + perKey*int64(len(l.annotated.byOffset)) + seenBytes*int64(l.IDs())
 }
 
 // PromisedMemory estimates by how much Memory grows when the waiting records are admitted.
@@ -205,6 +207,43 @@ func (l *Ledger) Assigns() bool { return !l.paused && !l.standby }
 // EachDelayed calls f for the delayed records in the order of their due times, until f returns false.
 func (l *Ledger) EachDelayed(f func(offset, due int64) bool) {
 	l.delayed.each(func(r *pendingRecord) bool { return f(r.offset, r.due) })
+}
+
+// Delayed describes a delayed record. Key is 0 unless the record is the oldest one of a key.
+type Delayed struct {
+	Offset, Due int64
+	Key         uint64
+}
+
+// DelayedFrom returns up to limit delayed records, by due time and then by offset, beginning with the given ones.
+func (l *Ledger) DelayedFrom(due, offset int64, limit int) (list []Delayed) {
+	first, i, _ := l.delayed.locate(due, offset)
+	for _, chunk := range l.delayed.chunks[first:] {
+		for _, r := range chunk[i:] {
+			if len(list) == limit {
+				return list
+			}
+			list = append(list, Delayed{r.offset, r.due, l.keys.heads[r.offset]})
+		}
+		i = 0
+	}
+	return list
+}
+
+// LastDue returns the latest due time of a delayed record, or 0.
+func (l *Ledger) LastDue() int64 {
+	if l.delayed.n == 0 {
+		return 0
+	}
+	l.delayed.sort()
+	last := l.delayed.chunks[len(l.delayed.chunks)-1]
+	return last[len(last)-1].due
+}
+
+// HasKey reports whether an admitted record with the key has not left the queue yet.
+func (l *Ledger) HasKey(key uint64) bool {
+	_, has := l.keys.blocked[key]
+	return has
 }
 
 // DelayedUntil reports whether the record at the given offset is delayed and has exactly the given due time.

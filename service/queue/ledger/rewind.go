@@ -7,7 +7,7 @@ import (
 )
 
 // events are the settings that act on a ledger instead of configuring it.
-var events = []Setting{Closed, Start, Recovered, Purged, Standby}
+var events = []Setting{Closed, Start, Recovered, Purged, Standby, Independent, Replay}
 
 // SettingsOf returns a frame with only those commands of a frame that configure the ledger, or nil if it has none. The
 // result neither advances the ledger's time nor ends a delivery.

@@ -59,6 +59,14 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.paused = value != 0
 	case Standby:
 		l.setStandby(value)
+	case DedupSize:
+		l.seen.size = int(min(max(value, 0), MaxLimit))
+	case DedupWindow:
+		l.seen.window = min(max(value, 0), maxDelay)
+	case Independent:
+		l.independent = value != 0
+	case Replay:
+		l.replay(max(value, l.purged))
 	}
 	l.linked = l.linked || l.keepFailed || l.ttls != nil || s >= Paused
 }
@@ -92,7 +100,7 @@ func (r *retry) due(now int64, outcome Outcome, failures uint16) int64 {
 }
 
 // Setting returns the value of a setting in the form of a Set command. It returns 0 for Start, Recovered,
-// BacklogTTL and Standby.
+// BacklogTTL, Standby and Replay.
 func (l *Ledger) Setting(s Setting) int64 {
 	switch s {
 	case DeliveryLimit:
@@ -135,6 +143,12 @@ func (l *Ledger) Setting(s Setting) int64 {
 		return ttl
 	case Paused:
 		return boolean.Number[int64](l.paused)
+	case DedupSize:
+		return int64(l.seen.size)
+	case DedupWindow:
+		return l.seen.window
+	case Independent:
+		return boolean.Number[int64](l.independent)
 	}
 	return 0
 }
@@ -156,6 +170,7 @@ func (l *Ledger) close(condition int64) {
 func (l *Ledger) restart(start int64) {
 	l.redeliveredBelow = max(l.redeliveredBelow, l.next)
 	l.next, l.unacked = start, 0
+	l.seen.forgetFrom(start)
 	l.ready, l.delayed, l.keys = pendingList{}, pendingList{}, keys{}
 	for _, s := range l.sessions {
 		for _, c := range s.sorted() {

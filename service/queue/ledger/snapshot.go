@@ -49,8 +49,12 @@ import (
 // Version 6 is for a ledger that is paused, is a standby or has failed over. It adds:
 //
 //	flags (1 byte: 1 paused, 2 standby), the digest of the copied image, the offset below which records need admission
+//
+// Version 7 is for a ledger that drops duplicates or is independent. It adds:
+//
+//	independent (1 byte), the size and the window of deduplication, the remembered IDs as in writer.ids
 const (
-	snapshotVersion = 6
+	snapshotVersion = 7
 
 	stateDeadLetters = 1
 	stateSingle      = 2
@@ -75,6 +79,9 @@ func (l *Ledger) Snapshot() []byte {
 	}
 	if l.needsVersion6() {
 		version = 6
+	}
+	if l.needsVersion7() {
+		version = 7
 	}
 	w.b = append(w.b, version)
 	w.numbers(uint64(l.time), uint64(l.end), uint64(l.next), uint64(l.redeliveredBelow))
@@ -158,10 +165,19 @@ func (l *Ledger) Snapshot() []byte {
 		w.b = append(w.b, flag(l.paused, statePaused)|flag(l.standby, stateStandby))
 		w.numbers(uint64(l.copied), uint64(l.admitBelow))
 	}
+	if version >= 7 {
+		w.b = append(w.b, flag(l.independent, 1))
+		w.numbers(uint64(l.seen.size), uint64(l.seen.window))
+		w.ids(l.seen.list)
+	}
 	return w.b
 }
 
 func (l *Ledger) needsVersion6() bool { return l.paused || l.standby || l.admitBelow > 0 }
+
+func (l *Ledger) needsVersion7() bool {
+	return l.independent || l.seen.size > 0 || l.seen.window > 0 || l.IDs() > 0
+}
 
 func flag(set bool, bit byte) byte {
 	if set {
@@ -258,6 +274,13 @@ func (l *Ledger) Restore(b []byte) error {
 	}
 	if b[0] >= 6 {
 		r.standby()
+		r.must(r.l.needsVersion6() || b[0] >= 7)
+	}
+	if b[0] >= 7 {
+		r.l.independent = r.flags(1) == 1
+		r.l.seen.size, r.l.seen.window = int(r.number(MaxLimit)), int64(r.number(maxDelay))
+		r.l.seen.replace(r.ids())
+		r.must(r.l.needsVersion7())
 	}
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: an inconsistent snapshot", ErrCorrupt)
@@ -367,7 +390,6 @@ func (r *reader) standby() {
 	l, flags := r.l, r.flags(statePaused|stateStandby)
 	l.paused, l.standby = flags&statePaused != 0, flags&stateStandby != 0
 	l.copied, l.admitBelow = Digest(r.Uvarint()), int64(r.number(uint64(l.end)))
-	r.must(l.needsVersion6())
 	r.must((l.standby && l.unacked == 0 && l.time == 0) || (!l.standby && l.copied == EmptyDigest))
 }
 

@@ -11,7 +11,8 @@ import (
 // A standby is the ledger of a queue that a mirror copies. It assigns, releases and removes nothing by itself (rule
 // M22). Its records change only with a frame that turns one image of the source's ledger into the next:
 //
-//	frame: 2, the digest before (8 bytes), the digest after (8 bytes), header, entries to remove, entries to add
+//	frame: 2, the digest before (8 bytes), the digest after (8 bytes), header, entries to remove, entries to add;
+//	       if the remembered IDs change: the number of the oldest to forget, and those to append
 //
 // The frame is as large as the difference, so a million delayed records are logged only once.
 const changeVersion = 2
@@ -41,6 +42,7 @@ func (l *Ledger) beginStandby() {
 	// The source's due times may be earlier than this cluster's last frame.
 	l.time = 0
 	l.standby = true
+	l.independent = false // the queue may be rewound in the other cluster
 	if l.end > 0 {
 		l.copied = ownDigest
 	}
@@ -84,7 +86,7 @@ func (c *Command) ignoredByStandby() bool {
 	case Settle:
 		return c.Consumer == 0
 	case Set:
-		return slices.Contains([]Setting{Start, Purged, TTL, BacklogTTL}, c.Setting)
+		return slices.Contains([]Setting{Start, Purged, TTL, BacklogTTL, Independent, Replay}, c.Setting)
 	}
 	return true
 }
@@ -131,6 +133,10 @@ func (m *Image) ChangeTo(encoded []byte, from Digest, end int64) (frame []byte, 
 	w.header(&next.header)
 	w.entries(removed, nil)
 	w.entries(added, next.annotations)
+	if forgotten, ids := changeOfIDs(m.ids, next.ids); forgotten > 0 || len(ids) > 0 {
+		w.numbers(uint64(forgotten))
+		w.ids(ids)
+	}
 	return w.b, nil
 }
 
@@ -146,6 +152,10 @@ func (l *Ledger) applyChange(frame []byte) error {
 	h := r.header()
 	removed := r.entries(annotations)
 	added := r.entries(annotations)
+	forgotten, ids := uint64(0), []seenID(nil)
+	if len(r.Rest) > 0 {
+		forgotten, ids = r.number(uint64(l.IDs())), r.ids()
+	}
 	if r.Bad || len(r.Rest) > 0 {
 		return fmt.Errorf("%w: a change of a standby", ErrCorrupt)
 	}
@@ -153,6 +163,12 @@ func (l *Ledger) applyChange(frame []byte) error {
 	l.removeEntries(removed)
 	for i := range added {
 		l.addEntry(&added[i], annotations[added[i].offset])
+	}
+	for range forgotten {
+		l.seen.shift()
+	}
+	for _, e := range ids {
+		l.seen.push(e)
 	}
 	l.copied, l.next, l.ttls = to, h.next, h.ttls
 	l.redeliveredBelow, l.purged = h.redeliveredBelow, h.purged

@@ -12,6 +12,9 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
+// AddIDs is the argument with which a consumer of a queue asks for a deduplication ID in each message that has none.
+const AddIDs = "x-add-deduplication-header"
+
 // Consumer holds the parsed arguments of a consumer.
 type Consumer struct {
 	Priority int32 // x-priority; only for queues

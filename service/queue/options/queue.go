@@ -11,6 +11,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/boolean"
 	"github.com/balsa-broker/balsa/internal/filter"
 	"github.com/balsa-broker/balsa/service/queue/ledger"
+	"github.com/balsa-broker/balsa/service/queue/message"
 	"github.com/balsa-broker/balsa/service/queue/router"
 )
 
@@ -62,7 +63,7 @@ type Queue struct {
 var ledgerSettings = []ledger.Setting{
 	ledger.DeliveryLimit, ledger.DeadLetters, ledger.MaxLength, ledger.RetryOn, ledger.RetryDelay, ledger.RetryDelayLimit,
 	ledger.SingleActive, ledger.NeedsAdmission, ledger.OrderByKey, ledger.Forward, ledger.RetryBackoff, ledger.PendingLimit,
-	ledger.KeepFailed, ledger.TTL, ledger.Paused,
+	ledger.KeepFailed, ledger.TTL, ledger.Paused, ledger.DedupSize, ledger.DedupWindow,
 }
 
 // quorumDeliveryLimit is the default delivery limit of a quorum queue. As in RabbitMQ, other queues have none.
@@ -71,6 +72,8 @@ const quorumDeliveryLimit = 20
 const (
 	// defaultMaxDelayed is the default of x-max-delayed.
 	defaultMaxDelayed = 1_000_000
+	// defaultCacheSize is the default of x-cache-size.
+	defaultCacheSize = 100_000
 	// longestRetry is the default of x-delayed-retry-max in a queue with x-retries. It is RocketMQ's longest retry
 	// delay.
 	longestRetry = 2 * time.Hour
@@ -78,11 +81,12 @@ const (
 
 // arguments holds a queue's own arguments and its policy. A policy key is the argument's name without "x-".
 type arguments struct {
-	queue       string
-	own, policy map[string]any
-	operator    map[string]any // the operator policy, whose values the field policy includes
-	partitions  int64
-	keeps       bool // the cluster has reached meta.KeptLevel
+	queue        string
+	own, policy  map[string]any
+	operator     map[string]any // the operator policy, whose values the field policy includes
+	partitions   int64
+	keeps        bool // the cluster has reached meta.KeptLevel
+	deduplicates bool
 }
 
 // text returns a string option, or nil. The queue's argument overrides the policy.
@@ -186,7 +190,11 @@ func (a arguments) parse() *Queue {
 	l.Filter, _ = router.CompileFilter(a.own) // validated when the queue was declared
 	a.retries(l)
 	a.forwarding(l)
-	needsAdmission := l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil
+	if a.deduplicates {
+		l.Ledger[ledger.DedupSize] = min(max(a.number("cache-size", defaultCacheSize), 1), meta.MaxCacheSize)
+		l.Ledger[ledger.DedupWindow] = a.number("cache-ttl", 0)
+	}
+	needsAdmission := l.MaxPriority > 0 || l.Delayed || flags.OrderByKey || l.Filter != nil || a.deduplicates
 	l.Ledger[ledger.NeedsAdmission] = boolean.Number[int64](needsAdmission)
 	l.Ledger[ledger.SingleActive] = boolean.Number[int64](flags.SingleActive)
 
@@ -319,6 +327,14 @@ func MessageTTL(img *meta.Image, t *meta.Topic) int64 {
 	return argumentsOf(img, t).lowest("message-ttl")
 }
 
+// DeduplicationID returns the text by which a queue recognizes a duplicate of a message, or "".
+func DeduplicationID(img *meta.Image, t *meta.Topic, m *message.Message) string {
+	if !img.Deduplicates(t) {
+		return ""
+	}
+	return m.DeduplicationID(argumentsOf(img, t).lowest("cache-ttl") > 0)
+}
+
 func argumentsOf(img *meta.Image, t *meta.Topic) (a arguments) {
 	if t.Queue != nil {
 		a.queue, a.own = t.Queue.Name, t.Queue.Arguments
@@ -329,6 +345,7 @@ func argumentsOf(img *meta.Image, t *meta.Topic) (a arguments) {
 		a.policy, a.operator = meta.ForwardingPolicy(a.policy), nil
 	}
 	a.partitions = int64(len(t.Partitions))
+	a.deduplicates = img.Deduplicates(t)
 	a.keeps = img.Feature(meta.FeatureBalsa) >= meta.KeptLevel
 	return a
 }

@@ -42,6 +42,7 @@ func (a *aheadAttempt) answered(outcome rpc.AppendOutcome) bool {
 func (p *producer) sendInTurn(out *batch) error {
 	final, err := p.awaitAhead(out)
 	if !final {
+		p.awaitEarlier(out)
 		out.leads = true
 		err = p.send(out)
 		out.leads = false
@@ -142,7 +143,7 @@ func (p *producer) sendAheadLocked() {
 	for i := range min(len(p.full), maxAhead) {
 		o := &p.full[i]
 		if o.ahead == nil {
-			if !o.mayGoAhead() {
+			if !o.mayGoAhead() || p.s.placements.earlier(p.key, o.most) != nil {
 				return
 			}
 			previous = p.beginAheadLocked(o, sequence, previous)

@@ -38,8 +38,10 @@ type fanout struct {
 	keyed   bool
 }
 
-// enqueue is like Producers.Enqueue. The caller finally passes f.started to Producers.dispatch.
-func (f *fanout) enqueue(key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64) {
+// enqueue is like Producers.enqueue. The caller finally passes f.started to Producers.dispatch.
+func (f *fanout) enqueue(
+	key meta.PartitionKey, recordKey []byte, among int32, m *message.Message, c message.Confirmer, tag uint64,
+) {
 	if m != f.message || !bytes.Equal(recordKey, f.key) || (recordKey != nil) != f.keyed {
 		r, _ := rpc.CutRecord(message.AppendRecord(make([]byte, 0, m.Size()+64), 0, 0, recordKey, m))
 		f.record, f.message, f.key = &r, m, append([]byte(nil), recordKey...)
@@ -47,11 +49,11 @@ func (f *fanout) enqueue(key meta.PartitionKey, recordKey []byte, m *message.Mes
 	}
 	for {
 		p := f.s.producerOf(key)
-		if p.queue.RefusesClients() {
-			f.s.Enqueue(key, recordKey, m, c, tag)
+		if p.queue.RefusesClients() || p.added { // A shared batch could not wait for older partitions.
+			f.s.enqueue(key, recordKey, among, m, c, tag)
 			return
 		}
-		added, start := p.addShared(f.record, appendFlags(m), c, tag)
+		added, start := p.addShared(f.record, among, appendFlags(m), c, tag)
 		if start {
 			f.started = p.appendNext(f.started)
 		}
@@ -63,7 +65,9 @@ func (f *fanout) enqueue(key meta.PartitionKey, recordKey []byte, m *message.Mes
 
 // addShared is like add for a shared record. If start is true, the producer was idle, and the caller must send its next
 // batch.
-func (p *producer) addShared(r *rpc.SharedRecord, flags byte, c message.Confirmer, tag uint64) (added, start bool) {
+func (p *producer) addShared(
+	r *rpc.SharedRecord, among int32, flags byte, c message.Confirmer, tag uint64,
+) (added, start bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.retired {
@@ -83,6 +87,7 @@ func (p *producer) addShared(r *rpc.SharedRecord, flags byte, c message.Confirme
 		o.sharedBytes += r.MaxSize()
 	}
 	p.next.note(flags, c, tag)
+	p.placeLocked(among)
 	p.countLocked()
 	start, p.running = !p.running, true
 	return true, start

@@ -38,6 +38,8 @@ type producer struct {
 	key       meta.PartitionKey
 	queue     *meta.Queue // the queue's declaration; nil for a plain topic
 	temporary bool
+	ordered   bool // the queue orders by key
+	added     bool // the partition was added after the declaration
 
 	mu         sync.Mutex // guards the fields below, up to and including p.batchLimit
 	full       []batch    // closed batches that wait to be sent
@@ -88,6 +90,9 @@ type batch struct {
 	flags  byte  // rpc.FlagDelayed and others
 	offset int64 // of the first record once it is stored, or -1 if the leader did not report it
 
+	// The lowest and the highest number of partitions among which a key has chosen this one, or 0: see placements.go.
+	fewest, most int32
+
 	uncertain bool          // an attempt of the current send may have stored the batch
 	ahead     *aheadAttempt // nil unless the batch was sent ahead of its turn
 	leads     bool          // the next attempt sends the batches of producer.full behind it
@@ -124,6 +129,7 @@ func (o *batch) reset() {
 	o.data, o.count, o.tags, o.runs, o.waiters = o.data[:0], 0, o.tags[:0], o.runs[:0], nil
 	o.shared, o.sharedBytes, o.flags = nil, 0, 0
 	o.ahead = nil
+	o.fewest, o.most = 0, 0
 	o.owner, o.counted, o.referred = nil, 0, 0
 }
 
@@ -174,8 +180,8 @@ func (o *batch) confirm(err error) {
 }
 
 // add copies a message into the open batch. Another goroutine later confirms the message. add returns false if the
-// producer was retired (see p.retire).
-func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag uint64) bool {
+// producer was retired (see p.retire). The argument among is for placeLocked.
+func (p *producer) add(key []byte, among int32, m *message.Message, c message.Confirmer, tag uint64) bool {
 	p.mu.Lock()
 	if p.retired {
 		p.mu.Unlock()
@@ -188,6 +194,7 @@ func (p *producer) add(key []byte, m *message.Message, c message.Confirmer, tag 
 		p.full = append(p.full, p.next)
 		p.next = p.emptyLocked()
 	}
+	p.placeLocked(among)
 	p.countLocked()
 	p.paceLocked()
 	start := !p.running
@@ -298,6 +305,7 @@ func (p *producer) take() (out batch, ok bool) {
 
 // release ends the flight of a batch whose outcome has been reported.
 func (p *producer) release(out *batch) {
+	p.s.placements.add(p.key, out.fewest, -1)
 	out.dropFile(&p.s.Memory.Publishes)
 	out.owner.Hold(-out.referred)
 	out.owner.Release(out.counted)

@@ -28,6 +28,7 @@ type Producers struct {
 	ids         producerIDs
 	diskFull    diskFull
 	lanes       lanes
+	placements  placements
 	replies     sync.Map      // maps a broker ID to its *replySender
 	keyless     atomic.Uint64 // counts the messages without a key, to spread them over partitions
 	sharedAside atomic.Int64  // see sharedMemory
@@ -42,7 +43,8 @@ type Producers struct {
 func New(c *rpc.Client, t *topology.Topology) *Producers {
 	s := &Producers{
 		Host: c.Host, rpc: c, topology: t, producers: map[meta.PartitionKey]*producer{},
-		lanes: lanes{waiting: map[laneKey][]flight{}, calls: map[laneKey]int{}},
+		lanes:      lanes{waiting: map[laneKey][]flight{}, calls: map[laneKey]int{}},
+		placements: placements{unfinished: map[meta.TopicID]map[placement]int{}},
 	}
 	s.Memory.Holdups.AddSource(s.holdups)
 	return s
@@ -60,13 +62,20 @@ func (s *Producers) Maintain() {
 func (s *Producers) Enqueue(
 	key meta.PartitionKey, recordKey []byte, m *message.Message, c message.Confirmer, tag uint64,
 ) {
+	s.enqueue(key, recordKey, 0, m, c, tag)
+}
+
+// enqueue is Enqueue for a message whose key has chosen among this number of partitions, unless that is 0.
+func (s *Producers) enqueue(
+	key meta.PartitionKey, recordKey []byte, among int32, m *message.Message, c message.Confirmer, tag uint64,
+) {
 	for {
 		p := s.producerOf(key)
 		if p.queue.RefusesClients() && !m.FromBroker { // rule R10
 			c.Confirmed([]uint64{tag}, refusal.BrokerOnly(p.queue.Name))
 			return
 		}
-		if p.add(recordKey, m, c, tag) {
+		if p.add(recordKey, among, m, c, tag) {
 			return
 		}
 	}
@@ -85,6 +94,8 @@ func (s *Producers) producerOf(key meta.PartitionKey) *producer {
 		p = &producer{s: s, key: key, producerID: -1, batchLimit: batchLimit{bytes: rpc.MaxMessage}}
 		if t := s.Node.Image().TopicByID(key.Topic); t != nil {
 			p.queue, p.temporary = t.Queue, t.Temporary()
+			p.ordered = t.Queue.OrdersByKey()
+			p.added = p.ordered && key.Partition >= t.Queue.Partitions()
 		}
 		s.producers[key] = p
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/balsa-broker/balsa/internal/drops"
 	"github.com/balsa-broker/balsa/service/queue/host"
 	"github.com/balsa-broker/balsa/service/queue/message"
+	"github.com/balsa-broker/balsa/service/queue/options"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/queue/router"
 	"github.com/balsa-broker/balsa/service/queue/rpc"
@@ -127,24 +128,34 @@ func (s *Producers) distribute(to []router.Target, m *message.Message, c message
 		}
 
 		key := meta.PartitionKey{Topic: t.Topic.ID}
-		var recordKey []byte
+		recordKey, among := []byte(nil), int32(0)
 		if t.Keyed {
-			recordKey = []byte(t.Key)
+			recordKey, among = []byte(t.Key), int32(len(t.Topic.Partitions))
 		}
-		if n := len(t.Topic.Partitions); n > 1 && t.Keyed {
-			key.Partition = router.Partition(t.Key, n)
-		} else if n > 1 {
-			key.Partition = int32(s.keyless.Add(1) / StickyMessages % uint64(n))
+		if len(t.Topic.Partitions) > 1 {
+			key.Partition = s.partitionFor(t, m)
 		}
 		if m := forTarget(t.Topic, cmp.Or(t.Message, m)); many {
-			shared.enqueue(key, recordKey, m, c, tag)
+			shared.enqueue(key, recordKey, among, m, c, tag)
 		} else {
-			s.Enqueue(key, recordKey, m, c, tag)
+			s.enqueue(key, recordKey, among, m, c, tag)
 		}
 	}
 	if len(shared.started) > 0 {
 		s.dispatch(shared.started)
 	}
+}
+
+// partitionFor chooses one of a target's partitions. A message without a key must meet its duplicates.
+func (s *Producers) partitionFor(t *router.Target, m *message.Message) int32 {
+	n := len(t.Topic.Partitions)
+	if t.Keyed {
+		return router.Partition(t.Key, n)
+	}
+	if id := options.DeduplicationID(s.Node.Image(), t.Topic, m); id != "" {
+		return router.Partition(id, n)
+	}
+	return int32(s.keyless.Add(1) / StickyMessages % uint64(n))
 }
 
 // forTarget returns the version of a message for one target. A half message (Message.Undecided) is marked as delayed

@@ -43,6 +43,7 @@ const (
 //	WindowFull:  6, consumer (varint). The leader has more for the consumer and waits for credit. A gateway
 //	             that has used up a window of at least WindowBytes grants credit without this item.
 //	Sections:    7, Message.Sections (with a varint length). It belongs to the Message before it.
+//	Offset:      8, the offset (varint) of the Message before it. It follows Sections, and needs meta.GrowthLevel.
 const (
 	ItemLeader     = 1
 	ItemNotLeader  = 2
@@ -51,16 +52,19 @@ const (
 	ItemSkipped    = 5
 	ItemWindowFull = 6
 	itemSections   = 7
+	itemOffset     = 8
 )
 
 func IncarnationOf(session uint64) uint64 { return session >> SessionBits }
 
 // Delivery is one message for a consumer.
 type Delivery struct {
-	Number  uint64 // identifies the delivery in Consumer.Settle
-	Count   uint32 // the delivery count; greater than 1 for a redelivery
-	Failed  uint32 // earlier deliveries that count against the delivery limit (x-delivery-count)
-	Message message.Message
+	Number uint64 // identifies the delivery in Consumer.Settle
+	Count  uint32 // the delivery count; greater than 1 for a redelivery
+	Failed uint32 // earlier deliveries that count against the delivery limit (x-delivery-count)
+	// Position is 1 + the offset of a queue's message, or 0 if the leader has not reported it.
+	Position uint64
+	Message  message.Message
 }
 
 func AppendDelivery(b []byte, consumer uint64, a *ledger.Delivery, m *message.Message) []byte {
@@ -83,6 +87,11 @@ func AppendDelivery(b []byte, consumer uint64, a *ledger.Delivery, m *message.Me
 	return b
 }
 
+// AppendOffset adds the offset to the item that AppendDelivery has just written.
+func AppendOffset(b []byte, offset int64) []byte {
+	return binary.AppendUvarint(append(b, itemOffset), uint64(offset))
+}
+
 // ReadDelivery reads an item that AppendDelivery wrote. The caller has already read its first byte. The message shares
 // memory with the input.
 func ReadDelivery(r *binfields.Reader, name func([]byte) string) (consumer uint64, d Delivery) {
@@ -93,6 +102,10 @@ func ReadDelivery(r *binfields.Reader, name func([]byte) string) (consumer uint6
 	if len(r.Rest) > 0 && r.Rest[0] == itemSections {
 		r.Byte()
 		d.Message.Sections = bytes()
+	}
+	if len(r.Rest) > 0 && r.Rest[0] == itemOffset {
+		r.Byte()
+		d.Position = r.Uvarint() + 1
 	}
 	return consumer, d
 }

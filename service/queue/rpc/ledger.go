@@ -36,6 +36,9 @@ const (
 	// OpFollowPause is answered when the ledger is paused or resumed as the leader's metadata says. The caller first
 	// waits until all brokers have that metadata. It needs meta.StandbyLevel.
 	OpFollowPause = 10
+	// OpLineage and OpRewind have answers of their own: see Question and Rewound. They need meta.GrowthLevel.
+	OpLineage = 11
+	OpRewind  = 12
 )
 
 // UnlessReady is an optional argument of OpStatus. If messages are ready, the leader reports only their number, and no

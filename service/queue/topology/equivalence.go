@@ -50,7 +50,8 @@ func (s *Topology) checkEquivalent(topic *meta.Topic, d Declare) error {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(received)), maps.Keys(q.Arguments))
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if omitsRetries(received, q.Arguments, name) {
+		namesGrowth := name == "x-partitions" && received[name] == int64(len(topic.Partitions))
+		if namesGrowth || omitsRetries(received, q.Arguments, name) {
 			continue
 		}
 		if meta.ArgumentStays(name) && !reflect.DeepEqual(received[name], q.Arguments[name]) {
