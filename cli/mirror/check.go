@@ -23,11 +23,13 @@ exits with 6 if the mirror would fail or be incomplete.
 
 ` + sourceHelp + `
 
+` + rabbitMQHelp + `
+
 Examples:
   balsa mirror check --from old-1:9092
   balsa mirror check old --topics 'orders.*'  # with old.properties on the brokers`,
 		Flags:  creationFlags(acceptFlag()),
-		Action: check,
+		Action: bySource(check, checkMove),
 	}
 }
 

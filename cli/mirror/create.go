@@ -28,15 +28,18 @@ nothing outside it, so several clusters with the same names can be merged.
 
 ` + sourceHelp + `
 
+` + rabbitMQHelp + `
+
 Examples:
   balsa mirror create old --from old-1:9092 --wait
   balsa mirror create old --from old-1:9092 --topics 'orders.*' --throttle 50MB
   balsa mirror create a --from old-1:9092 --into-vhost team-a
-  balsa mirror create old  # with old.properties on the brokers`,
+  balsa mirror create old  # with old.properties on the brokers
+  balsa mirror create old --from amqp://admin:secret@rabbit-1`,
 		Flags: creationFlags(append(waitFlags("the first copy is complete"),
 			acceptFlag(), base.YesFlag(), base.DryRunFlag(),
 		)...),
-		Action: create,
+		Action: bySource(create, createMove),
 	}
 }
 

@@ -20,17 +20,30 @@ import (
 
 // Command returns balsa mirror.
 func Command() *cli.Command {
-	return &cli.Command{
-		Name: "mirror", Usage: "copy a Kafka or Balsa cluster with the same offsets",
+	group := &cli.Command{
+		Name: "mirror", Usage: "copy a Kafka or Balsa cluster with the same offsets, or move in from RabbitMQ",
 		Description: `A mirror copies records, topic settings, group offsets and ACLs from a source cluster into the
 cluster at --brokers. Its topics are read-only until they are promoted. To migrate, run check, create, verify and
-promote in this order. For a standby cluster, leave the mirror running until you need failover or reverse.`,
+promote in this order. For a standby cluster, leave the mirror running until you need failover or reverse.
+
+A mirror of RabbitMQ moves the messages of its queues. Run check, create, status --wait and delete; cancel moves them back.`,
 		Subcommands: []*cli.Command{
 			checkCommand(), createCommand(), listCommand(), statusCommand(), verifyCommand(), promoteCommand(),
 			cancelCommand(), failoverCommand(), reverseCommand(), resetCommand(), rescueCommand(), alterCommand(),
 			pauseCommand(), resumeCommand(), deleteCommand(),
 		},
 	}
+
+	ofRabbitMQ := map[string]cli.ActionFunc{
+		"status": moveStatus, "cancel": moveBack, "delete": deleteMove,
+		"pause": controlMove(api.PauseLinks, "paused"), "resume": controlMove(api.ResumeLinks, "resumed"),
+	}
+	for _, command := range group.Subcommands {
+		if !slices.Contains([]string{"check", "create", "list"}, command.Name) {
+			command.Action = byKind(command.Action, ofRabbitMQ[command.Name])
+		}
+	}
+	return group
 }
 
 // sourceHelp is a paragraph in the help of the commands that name a source.
@@ -48,8 +61,8 @@ var patternFlags = []struct{ flag, setting, usage string }{
 
 // renamingFlags maps the flags that decide about the names of a new mirror's copies to their settings.
 var renamingFlags = []struct{ flag, setting, usage string }{
-	{"into-vhost", config.MirrorVHost, "copy into the existing virtual host `VHOST`"},
-	{"from-vhost", config.MirrorSourceVHost, "copy only the topics, groups and ACLs of `VHOST` in a Balsa source"},
+	{"into-vhost", config.MirrorVHost, "copy into the virtual host `VHOST`"},
+	{"from-vhost", config.MirrorSourceVHost, "copy only what `VHOST` has in a Balsa or RabbitMQ source"},
 	{"user-prefix", config.MirrorUserPrefix, "put `PREFIX` before the user names in the ACLs that a vhost receives"},
 }
 
@@ -59,7 +72,7 @@ func creationFlags(own ...cli.Flag) []cli.Flag {
 	for _, f := range renamingFlags {
 		flags = append(flags, &cli.StringFlag{Name: f.flag, Usage: f.usage})
 	}
-	return settingFlags(append(flags, own...)...)
+	return settingFlags(slices.Concat(flags, moveFlags(), own)...)
 }
 
 // settingFlags returns the flags that settingsOf reads, followed by a command's own flags.

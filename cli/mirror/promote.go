@@ -122,9 +122,11 @@ func cancelCommand() *cli.Command {
 		Name: "cancel", Usage: "cancel a promotion or reversal that is still waiting", ArgsUsage: "MIRROR",
 		Description: `The mirror continues to copy. Topics that have become writable stay so.
 
+For a mirror of RabbitMQ, all messages of its queues move back to the source. That asks for confirmation, or needs --yes.
+
 Examples:
   balsa mirror cancel old`,
-		Flags: base.APIFlags(topicsFlag(), base.OutputFlag()),
+		Flags: base.APIFlags(topicsFlag(), base.YesFlag(), base.OutputFlag()),
 		Action: func(c *cli.Context) error {
 			return apply(c, api.MirrorCancel, api.MirrorChange{Topics: topicsOf(c)}, "cancelled")
 		},

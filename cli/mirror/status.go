@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -27,24 +28,42 @@ func listCommand() *cli.Command {
 		Name: "list", Aliases: []string{"ls"}, Usage: "list mirrors",
 		Description: `Examples:
   balsa mirror list`,
-		Flags: base.APIFlags(base.OutputFlag()),
-		Action: func(c *cli.Context) error {
-			all, err := base.CallAPI(c,
-				func(client api.Client) ([]api.Mirror, error) { return client.Mirrors(c.Context) })
-			if err != nil {
-				return classify(err)
-			}
-			var rows [][]string
-			for _, m := range all {
-				rows = append(rows, []string{
-					m.Name, m.State, m.Source, strconv.Itoa(m.TopicCount), strconv.Itoa(m.Stopped),
-					operations.MirrorLag(&m), timeText(m.CompleteUpTo),
-				})
-			}
-			header := []string{"MIRROR", "STATE", "SOURCE", "TOPICS", "STOPPED", "LAG", "COMPLETE-UP-TO"}
-			return base.Show(c, append([]api.Mirror{}, all...), header, rows)
-		},
+		Flags:  base.APIFlags(base.OutputFlag()),
+		Action: list,
 	}
+}
+
+func list(c *cli.Context) error {
+	var mirrors []api.Mirror
+	var moves []api.Move
+	err := base.WithAPI(c, func(client api.Client) (err error) {
+		if moves, err = movesOf(c, client); err != nil {
+			return err
+		}
+		mirrors, err = client.Mirrors(c.Context)
+		if len(moves) > 0 && api.HasStatus(err, http.StatusForbidden) { // A team has only moves.
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return classify(err)
+	}
+
+	all, rows := []any{}, [][]string(nil)
+	for _, m := range mirrors {
+		all = append(all, m)
+		rows = append(rows, []string{
+			m.Name, m.State, m.Source, strconv.Itoa(m.TopicCount), strconv.Itoa(m.Stopped),
+			operations.MirrorLag(&m), timeText(m.CompleteUpTo),
+		})
+	}
+	for _, m := range moves {
+		all = append(all, m)
+		rows = append(rows,
+			[]string{m.Name, m.State, m.Source, strconv.Itoa(m.QueueCount), strconv.Itoa(m.Failing), "-", "-"})
+	}
+	return base.Show(c, all, []string{"MIRROR", "STATE", "SOURCE", "TOPICS", "STOPPED", "LAG", "COMPLETE-UP-TO"}, rows)
 }
 
 func statusCommand() *cli.Command {
@@ -54,6 +73,9 @@ func statusCommand() *cli.Command {
 		Description: `The lag is the number of offsets that remain to be copied. "Complete up to" is the time up to
 which all records and group offsets of the source are here, except for what is listed as not copied. A group may move
 to this cluster when its state is ready.
+
+For a mirror of RabbitMQ, it shows the queues and the clients that the source still has. --wait ends, and --check passes,
+when the source can be turned off.
 
 Examples:
   balsa mirror status old

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,8 @@ type Options struct {
 	User, Password string // the default for both is "guest"
 	Name           string // shown in the broker's list of connections
 	External       bool   // authenticates with the TLS certificate instead of a password
+	// Properties are sent in addition to the client's own.
+	Properties wire.Table
 	// Heartbeat is the period of heartbeats, in whole seconds. With 0, there are none, and a server may be silent.
 	Heartbeat time.Duration
 
@@ -120,16 +123,17 @@ func (c *Client) open(ctx context.Context) error {
 	if c.options.External {
 		mechanism, response = "EXTERNAL", ""
 	}
-	c.method(0, &wire.ConnectionStartOk{
-		Mechanism: mechanism, Response: []byte(response), Locale: "en_US",
-		ClientProperties: wire.Table{
-			"product": "balsa", "connection_name": c.options.Name,
-			"capabilities": wire.Table{
-				"basic.nack": true, "consumer_cancel_notify": true, "publisher_confirms": true,
-				"authentication_failure_close": true, // Otherwise a failed login only closes the socket.
-				"connection.blocked":           c.options.Blocked != nil,
-			},
+	properties := wire.Table{
+		"product": "balsa", "connection_name": c.options.Name,
+		"capabilities": wire.Table{
+			"basic.nack": true, "consumer_cancel_notify": true, "publisher_confirms": true,
+			"authentication_failure_close": true, // Otherwise a failed login only closes the socket.
+			"connection.blocked":           c.options.Blocked != nil,
 		},
+	}
+	maps.Copy(properties, c.options.Properties)
+	c.method(0, &wire.ConnectionStartOk{
+		Mechanism: mechanism, Response: []byte(response), Locale: "en_US", ClientProperties: properties,
 	})
 	tune, err := reply[*wire.ConnectionTune](ctx, c)
 	if err != nil {

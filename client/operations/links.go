@@ -74,5 +74,8 @@ func LinkTitle(id api.LinkID) string {
 	if id.Upstream == "" {
 		return id.Kind + " " + id.Name
 	}
+	if id.Kind == api.LinkMove {
+		return fmt.Sprintf("queue %s of mirror %s", id.Name, id.Definition().Name)
+	}
 	return fmt.Sprintf("%s %s from upstream %s", id.Kind, id.Name, id.Upstream)
 }

@@ -14,6 +14,7 @@ const (
 	LinkShovel   = "shovel"
 	LinkExchange = "exchange" // a federated exchange
 	LinkQueue    = "queue"    // a federated queue
+	LinkMove     = "move"     // a queue or stream of a move
 )
 
 // The states of a link.
@@ -31,15 +32,22 @@ type LinkID struct {
 	VHost string `json:"vhost"`
 	Kind  string `json:"kind"`
 	Name  string `json:"name"` // of the shovel, or of the exchange or queue in this cluster
-	// Upstream names the upstream, and UpstreamName the exchange or queue there. Both are empty for a shovel.
+	// Upstream names the upstream, and UpstreamName the exchange or queue there. Both are empty for a shovel. For a
+	// move, they are its name and the source's virtual host.
 	Upstream     string `json:"upstream,omitempty"`
 	UpstreamName string `json:"upstream_name,omitempty"`
 }
 
-// Definition returns the key of the shovel or upstream that defines the link.
+// IsFederation reports whether the link belongs to an upstream.
+func (id LinkID) IsFederation() bool { return id.Kind == LinkExchange || id.Kind == LinkQueue }
+
+// Definition returns the key of the shovel, upstream or move that defines the link.
 func (id LinkID) Definition() meta.ParameterKey {
 	if id.Kind == LinkShovel {
 		return meta.ParameterKey{Component: meta.ShovelComponent, VHost: id.VHost, Name: id.Name}
+	}
+	if id.Kind == LinkMove {
+		return meta.MoveKey(meta.SplitQualified(id.Upstream))
 	}
 	return meta.ParameterKey{Component: meta.UpstreamComponent, VHost: id.VHost, Name: id.Upstream}
 }
@@ -58,7 +66,7 @@ type LinkEnd struct {
 type Link struct {
 	LinkID
 	State  string    `json:"state"`
-	Reason string    `json:"reason,omitempty"` // why it is not running
+	Reason string    `json:"reason,omitempty"` // why it is not running, or why a move's link takes nothing
 	Broker int32     `json:"broker"`
 	Owner  string    `json:"owner,omitempty"`
 	From   LinkEnd   `json:"from"`

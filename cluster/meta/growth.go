@@ -79,7 +79,7 @@ func (i *Image) updates(c Command) bool {
 var clientComponents = []string{
 	GlobalParameter, VHostMetadata, PermissionComponent, TopicPermissionComponent, curveKeyComponent,
 	roleComponent, roleMemberComponent, offerComponent, takenComponent, takenByIDComponent,
-	ShovelComponent, UpstreamComponent, UpstreamSetComponent,
+	ShovelComponent, UpstreamComponent, UpstreamSetComponent, MoveComponent, moveQueueComponent,
 }
 
 func (i *Image) parameterGrows(p Parameter) bool {

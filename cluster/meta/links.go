@@ -43,12 +43,18 @@ func LinkHostsKey(vhost string) ParameterKey {
 	return ParameterKey{Component: LinkHostsComponent, VHost: vhost, Name: "allowed"}
 }
 
-// DefinesLinks reports whether a parameter is a shovel, an upstream or a set of upstreams.
-func (k ParameterKey) DefinesLinks() bool { return slices.Contains(LinkComponents, k.Component) }
+// DefinesLinks reports whether a parameter is a shovel, an upstream, a set of upstreams or a move.
+func (k ParameterKey) DefinesLinks() bool {
+	return slices.Contains(LinkComponents, k.Component) || k.Component == MoveComponent
+}
 
 // IsLinkState reports whether a parameter holds what only this cluster may know about a definition.
 func (k ParameterKey) IsLinkState() bool {
-	return k.Component == linkStateComponent || k.Component == linkUserComponent || k.Component == linkProgressComponent
+	switch k.Component {
+	case linkStateComponent, linkUserComponent, linkProgressComponent, moveQueueComponent, movePositionComponent:
+		return true
+	}
+	return false
 }
 
 // HasLinks reports whether any parameter defines links.

@@ -40,7 +40,7 @@ type Parameters struct {
 	bytes      int // the sum of Parameter.size
 	ownFactors int // the number of parameters in ownFactorComponent
 	offers     int // the same for offerComponent
-	links      int // the same for LinkComponents
+	links      int // the same for those that define links
 	tally      tally
 }
 
@@ -73,7 +73,7 @@ func (p *Parameters) count(one Parameter, by int) {
 		p.ownFactors += by
 	case offerComponent:
 		p.offers += by
-	case ShovelComponent, UpstreamComponent, UpstreamSetComponent:
+	case ShovelComponent, UpstreamComponent, UpstreamSetComponent, MoveComponent:
 		p.links += by
 	}
 }

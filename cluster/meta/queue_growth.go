@@ -7,8 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
-// GrowthLevel is the balsa.version from which a queue can gain partitions, drop duplicates and be rewound. Older
-// brokers could not apply the ledger's commands, and would not attach their consumers to new partitions.
+// GrowthLevel is the balsa.version from which a queue can gain partitions, drop duplicates, be rewound, and be moved
+// in from RabbitMQ. Older brokers could not apply the ledger's commands, would not attach their consumers to new
+// partitions, and would not run the links of a move.
 const GrowthLevel = 24
 
 // The arguments for deduplication. They have the names of RabbitMQ's plugin.

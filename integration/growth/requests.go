@@ -118,7 +118,7 @@ var Management = Requests{
 		Users:     "PUT /api/users/{user}",
 		Parameters: `PUT /api/global-parameters/{name}, PUT /api/permissions/{vhost}/{user},
 			PUT /api/topic-permissions/{vhost}/{user}, POST /api/vhosts/{vhost}/deletion/protection,
-			PUT /api/parameters/{component}/{vhost}/{name}`,
+			PUT /api/parameters/{component}/{vhost}/{name}, PUT /api/moves/{name}`,
 	},
 	Bounded: `POST /api/exchanges/{vhost}/{name}/publish, POST /api/queues/{vhost}/{name}/redrive,
 		PUT /api/vhost-limits/{vhost}/{name}, PUT /api/user-limits/{user}/{name}, PUT /api/cluster-name,
@@ -132,7 +132,8 @@ var Management = Requests{
 		POST /api/bindings/{vhost}/e/{source}/{kind}/{target}/check,
 		POST /api/parameters/{component}/{vhost}/{name}/check, POST /api/parameters/{component}/{vhost}/{name}/pause,
 		POST /api/parameters/{component}/{vhost}/{name}/resume,
-		POST /api/parameters/{component}/{vhost}/{name}/restart`,
+		POST /api/parameters/{component}/{vhost}/{name}/restart, POST /api/moves/{name}/check,
+		POST /api/moves/{name}/pause, POST /api/moves/{name}/resume, POST /api/moves/{name}/back`,
 }
 
 // Registry classifies the routes of the schema registry.

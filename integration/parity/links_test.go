@@ -54,7 +54,7 @@ type product struct{ name, http, amqp string }
 
 func (p product) uri() string { return "amqp://guest:guest@" + p.amqp }
 
-func (p product) request(t *testing.T, method, path, body string) []byte {
+func (p product) request(t testing.TB, method, path, body string) []byte {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), method, "http://"+p.http+"/api/"+path, strings.NewReader(body))
 	testkit.Must(t, err)

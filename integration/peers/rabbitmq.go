@@ -113,6 +113,20 @@ func (r *RabbitMQ) prepare(ctx context.Context, bin string) error {
 	return epmd.waitListening(ctx, loopback(ports[0]))
 }
 
+// Restart kills the node with an index, and starts it again with its data. It returns when the node listens.
+func (r *RabbitMQ) Restart(ctx context.Context, index int) (err error) {
+	n := r.Nodes[index]
+	if err := n.Kill(); err != nil {
+		return err
+	}
+	server := exec.Command(n.cmd.Path)
+	server.Dir, server.Env = n.cmd.Dir, n.cmd.Env
+	if n.Process, err = r.start(server, n.log); err != nil {
+		return err
+	}
+	return n.waitListening(ctx, n.Addr)
+}
+
 // in gives a command the cluster's directory and environment, and further variables.
 func (r *RabbitMQ) in(cmd *exec.Cmd, more ...string) *exec.Cmd {
 	cmd.Dir, cmd.Env = r.o.Dir, slices.Concat(r.env, more)

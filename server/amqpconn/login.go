@@ -108,10 +108,13 @@ func (c *Conn) Login(mechanism string, response []byte) error {
 // openSession ends the authentication. The login name applies only to a client that has no verified name.
 func (c *Conn) openSession(login string, revoked func(error)) {
 	login = cmp.Or(login, anonymousUser)
+	var storeIn string
 	if c.Net.Listener == listener.Link { // It copies messages, so the rules for user_id are those of a mirroring tool.
 		login = ""
+		storeIn, _ = c.Properties[wire.StoreIn].(string)
 	}
 	c.Session = c.s.o.Gateway.Open(gateway.Client{
+		StoreIn:  storeIn,
 		FrontEnd: c.front.Name(), Identity: c.identity, Login: login, Revoked: revoked,
 		Connection: c.name(), Owner: c.Owner, Input: c.Net.Memory, Probe: c.probe,
 	})

@@ -109,7 +109,7 @@ func actions() []*action {
 		topicActions(), partitionActions(), groupActions(), queueActions(), declareActions(), bindingActions(), policyActions(),
 		connectionActions(), userActions(), aclActions(), clusterActions(), settingActions(),
 		backupActions(), restoreActions(), mirrorActions(), copyActions(), schemaActions(),
-		shareActions(), roleActions(), vhostActions(), linkActions(),
+		shareActions(), roleActions(), vhostActions(), linkActions(), moveActions(),
 	)
 }
 

@@ -70,6 +70,11 @@ func (v *visit) linkChange(in url.Values, verb string, operands ...string) (api.
 // uriLogin matches the login of a URI, and has the user and the password as its groups.
 var uriLogin = regexp.MustCompile(`://([^:@/"]*)(:[^@"]*)?@`)
 
+// withPassword gives a password to each URI that has a user.
+func withPassword(uris, password string) string {
+	return uriLogin.ReplaceAllString(uris, "://${1}:"+strings.ReplaceAll(url.QueryEscape(password), "+", "%20")+"@")
+}
+
 func setLink(v *visit, in url.Values) (*Change, error) {
 	pairs, err := trimmedPairsOf(in, "definition")
 	if err != nil {
@@ -93,8 +98,7 @@ func setLink(v *visit, in url.Values) (*Change, error) {
 			if !uriLogin.MatchString(pair[1]) {
 				return nil, invalidField(secret, "%s has no user for the password, as in amqp://USER@HOST", pair[0])
 			}
-			encoded := strings.ReplaceAll(url.QueryEscape(password), "+", "%20")
-			withPasswords[i][1] = uriLogin.ReplaceAllString(pair[1], "://${1}:"+encoded+"@")
+			withPasswords[i][1] = withPassword(pair[1], password)
 		}
 	}
 

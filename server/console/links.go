@@ -16,6 +16,7 @@ type Links struct {
 	VHosts      []string         `json:"vhosts"`
 	Links       []LinkRow        `json:"links"`
 	Definitions []LinkDefinition `json:"definitions"`
+	Mirrors     []api.Move       `json:"mirrors"` // of RabbitMQ, in all virtual hosts of the visitor
 }
 
 // LinkRow is a row in the list of links.
@@ -66,6 +67,8 @@ func readLinks(v *visit) (*Links, error) {
 	}
 	out.VHosts = v.vhosts(&out.Partial)
 
+	out.Mirrors, err = v.adm.API().Moves(v.ctx)
+	out.note(err)
 	definitions, err := v.adm.API().LinkDefinitions(v.ctx, out.VHost)
 	out.note(err)
 	for _, d := range definitions {

@@ -27,7 +27,7 @@ func neededFor(page string, in url.Values) (auth.Right, bool) {
 	topic, queue, exchange, vhost := in.Get("topic"), in.Get("queue"), in.Get("exchange"), vhostOf(in)
 	switch page {
 	case "overview", "operations", "plan", "broker", "backups", "mirrors", "connections", "users", "acls", "policies",
-		"usage", "vhosts", "vhost", "links":
+		"usage", "vhosts", "vhost", "links", "rabbitmq-mirror":
 		return auth.OnCluster(kmsg.ACLOperationDescribe), true
 	case "shares", "roles":
 		return auth.OnVHost(kmsg.ACLOperationDescribe, vhost), true

@@ -25,6 +25,7 @@ var teamPages = []string{
 	"acls", "do/add-acl", "do/remove-acl",
 	"policies", "do/set-policy", "do/delete-policy",
 	"links", "do/set-link", "do/control-link", "do/delete-link",
+	"rabbitmq-mirror", "do/create-rabbitmq-mirror", "do/control-rabbitmq-mirror", "do/delete-rabbitmq-mirror",
 	"usage", "quotas", "do/set-quota", "do/remove-quota",
 }
 

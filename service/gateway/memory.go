@@ -223,6 +223,10 @@ func (w *Writer) reserveIn(ctx context.Context, to []router.Target, size int, p 
 // AwaitRoom waits until a message of this size would fit, so that a front end can leave a large body in the socket. The
 // body of m is not needed. The room is kept for the writer's next write.
 func (w *Writer) AwaitRoom(ctx context.Context, vhost string, m *message.Message, size int) error {
+	if name := w.s.client.StoreIn; name != "" {
+		return w.AwaitRoomIn(ctx, w.s.g.o.Image().Queue(vhost, name), size+sizeOf(m))
+	}
+
 	// The write reports the errors. A client without the permission must not take a queue's share.
 	var to []router.Target
 	if o := &w.s.g.o; o.Guard.MayPublish(w.s.client.Identity, vhost, m) {

@@ -146,15 +146,26 @@ func (p *published) confirmTo(c queue.Confirmer, tag uint64) {
 func (p *published) size() int { return p.bytes }
 
 func (p *published) authorize() error {
-	s := p.w.s
-	if missing, ok := p.permitted.Check(s.g.o.Guard, s.client.Identity, p.w.request, p.vhost, p.m); !ok {
+	s, m := p.w.s, p.m
+	if s.client.StoreIn != "" { // The message needs the permission of one that names the queue.
+		named := *m
+		named.Exchange, named.RoutingKey = "", s.client.StoreIn
+		m = &named
+	}
+	if missing, ok := p.permitted.Check(s.g.o.Guard, s.client.Identity, p.w.request, p.vhost, m); !ok {
 		return s.denied(missing)
 	}
 	return nil
 }
 
 func (p *published) targets() (_ []router.Target, err error) {
-	if !p.direct {
+	if name := p.w.s.client.StoreIn; name != "" {
+		t := p.w.s.g.o.Image().Queue(p.vhost, name)
+		if t == nil {
+			return nil, refusal.NoQueue(p.vhost, name)
+		}
+		p.to = append(p.to[:0], router.Target{Topic: t, Key: p.m.RoutingKey, Keyed: p.m.Exchange != ""})
+	} else if !p.direct {
 		p.to, err = p.w.s.g.o.Queues.Targets(p.vhost, p.m, &p.routes, p.to[:0])
 	}
 	return p.to, err

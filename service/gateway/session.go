@@ -24,6 +24,8 @@ type Client struct {
 	Connection, Label string
 	// Owner identifies the connection as the owner of exclusive queues.
 	Owner string
+	// StoreIn, if set, names the queue that stores all published messages, whatever their exchange and routing key are.
+	StoreIn string
 	// Input is the memory account of the goroutine that reads the client's socket. It may be nil.
 	Input Input
 	// Probe, if set, is called every few seconds while that goroutine waits for memory. It must not block, and should

@@ -46,6 +46,10 @@ func (r *run) openSink091(ctx context.Context, fail context.CancelCauseFunc) (_ 
 		},
 	}
 
+	if r.spec.movesIn() {
+		callbacks.Properties = wire.Table{wire.StoreIn: r.spec.to.Queue}
+	}
+
 	// A missing queue or exchange is found before the link takes any message from its source.
 	switch to := r.spec.to; {
 	case to.Queue != "":

@@ -74,7 +74,7 @@ func (r *run) openSource091(ctx context.Context, fail context.CancelCauseFunc) (
 }
 
 func (s *source091) delivered(ctx context.Context, fail context.CancelCauseFunc, d *amqpclient.Delivery) {
-	if !s.isQueue {
+	if !s.isQueue && !s.r.spec.copiesStream() {
 		if err := s.refuseStream(ctx, d); err != nil {
 			fail(err)
 			s.client.Abort()
@@ -90,6 +90,9 @@ func (s *source091) delivered(ctx context.Context, fail context.CancelCauseFunc,
 	m := &message{
 		exchange: s.exchange, key: s.key, redelivered: d.Redelivered, receipt: receipt{tag: d.Tag},
 		properties: content[:len(d.Properties)], body: content[len(d.Properties):],
+	}
+	if s.r.spec.copiesStream() {
+		m.receipt.offset = offsetOf(d)
 	}
 	s.r.window.add(s, m, s.r.rewrite(m, s.origin))
 }
@@ -125,8 +128,12 @@ func (s *source091) consumerTag() string { return cmp.Or(s.r.spec.from.ConsumerT
 
 func (s *source091) start(ctx context.Context) error {
 	s.idle = false
+	arguments := s.r.spec.from.ConsumerArguments
+	if s.r.spec.copiesStream() {
+		arguments = s.r.streamArguments(s.origin)
+	}
 	_, err := call[*wire.BasicConsumeOk](ctx, s.client, &wire.BasicConsume{
-		Queue: s.queue, ConsumerTag: s.consumerTag(), Arguments: s.r.spec.from.ConsumerArguments,
+		Queue: s.queue, ConsumerTag: s.consumerTag(), Arguments: arguments,
 	})
 	return err
 }
@@ -144,19 +151,29 @@ func (s *source091) backlog(ctx context.Context) (int64, error) {
 	if !s.counts {
 		return -1, nil
 	}
-	q, err := amqpclient.Call[*wire.QueueDeclareOk](ctx, s.client, &wire.QueueDeclare{Queue: s.queue, Passive: true})
-	if err != nil {
-		return 0, err
+	q, err := s.describe(ctx)
+	if err != nil || s.r.spec.copiesStream() { // a stream's length includes what was read
+		return -1, err
 	}
 	return int64(q.MessageCount), nil
 }
 
-func (s *source091) ack(receipts []receipt) { s.client.Ack(receipts[len(receipts)-1].tag, true) }
+func (s *source091) describe(ctx context.Context) (*wire.QueueDeclareOk, error) {
+	return amqpclient.Call[*wire.QueueDeclareOk](ctx, s.client, &wire.QueueDeclare{Queue: s.queue, Passive: true})
+}
+
+func (s *source091) ack(receipts []receipt) {
+	last := receipts[len(receipts)-1]
+	s.client.Ack(last.tag, true)
+	if s.r.spec.copiesStream() {
+		s.r.position.advance(last.offset + 1)
+	}
+}
 
 // close returns the remaining messages with basic.recover if it can, because Balsa then counts no failed delivery.
 func (s *source091) close() {
 	defer time.AfterFunc(closeTime, s.client.Abort).Stop()
-	if s.idle { // After an error, the end of the connection returns them.
+	if s.idle && !s.r.spec.copiesStream() { // After an error, the end of the connection returns them.
 		_, _ = amqpclient.Call[*wire.BasicRecoverOk](context.Background(), s.client, &wire.BasicRecover{Requeue: true})
 	}
 	closeClient(s.client)

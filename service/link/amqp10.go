@@ -16,6 +16,7 @@ import (
 // receipt is what a source needs in order to acknowledge a message.
 type receipt struct {
 	tag      uint64        // with AMQP 0-9-1
+	offset   int64         // in a stream
 	delivery *amqp.Message // with AMQP 1.0; it has no content
 }
 

@@ -40,6 +40,8 @@ type Request struct {
 	// MayLackPasswords accepts a definition whose hidden passwords this cluster does not have. Its
 	// links do not run until it is set with them.
 	MayLackPasswords bool
+	// Paused, unless it is nil, says whether a new or changed definition is paused.
+	Paused *bool
 }
 
 // Set validates a request, and returns its changes. There are none if it repeats the definition, its passwords and its
@@ -78,7 +80,7 @@ func Set(img *meta.Image, r Request) ([]meta.Parameter, *definition.Definition, 
 	}
 
 	state := &meta.LinkState{Digest: meta.LinkDigest(d.Value), Version: rand.Text(), Passwords: d.Passwords}
-	state.Paused = old != nil && old.Paused
+	state.Paused = *cmp.Or(r.Paused, new(old != nil && old.Paused))
 	if old != nil && old.Digest == state.Digest {
 		if owned && maps.Equal(old.Passwords, d.Passwords) && ownerOf(old).Principal == r.By.Principal {
 			return nil, d, nil
@@ -89,10 +91,10 @@ func Set(img *meta.Image, r Request) ([]meta.Parameter, *definition.Definition, 
 	return append(changes, restarted(state, r.Key)...), d, nil
 }
 
-// Delete returns the change that deletes a definition.
+// Delete returns the changes that delete a definition.
 func Delete(img *meta.Image, key meta.ParameterKey, by auth.Identity) ([]meta.Parameter, error) {
 	state, _ := img.Parameters.LinkState(key)
-	return []meta.Parameter{{ParameterKey: key}}, checkChange(state, by)
+	return append(replaceMovedQueues(img, key, nil), meta.Parameter{ParameterKey: key}), checkChange(state, by)
 }
 
 // Control returns the changes for one of the actions of api.Client.ControlLinks. The definition must exist.

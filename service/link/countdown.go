@@ -58,6 +58,9 @@ func (r *run) loadProgress() {
 
 // saveProgress stores the count if it has changed, and reports whether the shovel has finished. That deletes it.
 func (r *run) saveProgress() (finished bool) {
+	if r.spec.copiesStream() {
+		r.savePosition()
+	}
 	left, limited := r.left()
 	key := r.spec.id.Definition()
 	if saved, known := r.s.node.Image().Parameters.ShovelLeft(key); !limited || (known && saved == left) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/client/amqpclient"
+	"github.com/balsa-broker/balsa/cluster/api"
 	wire "github.com/balsa-broker/balsa/protocol/amqp"
 	"github.com/balsa-broker/balsa/service/auth/clientconf"
 	"github.com/balsa-broker/balsa/service/link/definition"
@@ -42,6 +43,9 @@ func (e *endpoint) tryNext() { e.turn.Add(1) }
 // name is the connection's name at both kinds of ends. In this cluster, it is also the client ID for quotas.
 func (e *endpoint) name() string {
 	id := e.link.id
+	if id.Kind == api.LinkMove {
+		return moveConnectionPrefix(e.link.cluster) + id.Name
+	}
 	if id.Upstream == "" {
 		return "Shovel " + id.Name
 	}

@@ -32,6 +32,7 @@ type spec struct {
 	subscription   *subscription        // nil unless the source is an exchange
 	upstream       *definition.Upstream // nil for a shovel
 	queue          *meta.Topic          // nil unless it is a federated queue
+	move           *moved               // nil unless it belongs to a move
 }
 
 // standing says whether the links of a definition run, and for whom.
@@ -62,6 +63,7 @@ type planner struct {
 	last       plan
 	parameters *meta.Parameters
 	entries    map[meta.ParameterKey]*entry
+	moved      map[meta.ParameterKey][]meta.MovedQueue
 	policies   *meta.Policies
 	federated  map[string]bool // the result of FederatedVHosts for policies
 }
@@ -76,6 +78,7 @@ func (p *planner) plan(img *meta.Image) plan {
 
 	if img.Parameters != p.parameters {
 		p.parameters, p.entries = img.Parameters, readEntries(img, p.entries)
+		p.moved = img.Parameters.MovedQueues()
 	}
 	if img.Policies != p.policies {
 		p.policies, p.federated = img.Policies, img.Policies.FederatedVHosts()
@@ -83,8 +86,11 @@ func (p *planner) plan(img *meta.Image) plan {
 
 	links := plan{}
 	for key, e := range p.entries {
-		if key.Component == meta.ShovelComponent {
+		switch key.Component {
+		case meta.ShovelComponent:
 			links.add(shovelSpec(img, key, e))
+		case meta.MoveComponent:
+			addMove(links, img, key, e, p.moved[key])
 		}
 	}
 	if len(p.federated) > 0 {
@@ -105,7 +111,7 @@ func readEntries(img *meta.Image, before map[meta.ParameterKey]*entry) map[meta.
 		return nil
 	}
 	entries := map[meta.ParameterKey]*entry{}
-	for _, component := range meta.LinkComponents {
+	for _, component := range append([]string{meta.MoveComponent}, meta.LinkComponents...) {
 		for _, p := range img.Parameters.Of(component) {
 			state, owned := img.Parameters.LinkState(p.ParameterKey)
 			source := fmt.Sprint(p.Value, owned, img.Parameters.Get(meta.LinkHostsKey(p.VHost)))

@@ -25,6 +25,9 @@ type origin struct {
 // rewrite prepares a message for the destination. It returns false if the message must not travel further.
 func (r *run) rewrite(m *message, from origin) (forward bool) {
 	link, to := r.spec, &r.spec.to
+	if link.movesIn() { // its connection names the queue
+		return true
+	}
 	p, err := wire.ScanProperties(m.properties)
 
 	// The default exchange would also route by the header CC.

@@ -38,8 +38,9 @@ type run struct {
 	unsubscribes atomic.Bool
 	successor    *spec
 
-	tenure uint64    // the result of the last claim; after the first, only the sending goroutine uses it
-	limit  countdown // for a shovel that is deleted after some messages
+	tenure   uint64    // the result of the last claim; after the first, only the sending goroutine uses it
+	limit    countdown // for a shovel that is deleted after some messages
+	position position  // for the copy of a stream
 
 	mu       sync.Mutex // guards observed
 	observed observed

@@ -153,12 +153,18 @@ func (r *run) prefetch() int {
 }
 
 // consume keeps a consumer at the source until the context consuming ends. For a federated queue, it has one only while
-// this cluster's consumers wait for messages.
+// this cluster's consumers wait for messages. For a move, see mayTake.
 func (r *run) consume(ctx, consuming context.Context, from source) error {
 	active := false
 	for ctx.Err() == nil {
 		// Start or stop the consumer.
 		wanted := consuming.Err() == nil && r.hasDemand(consuming)
+		if wanted && r.spec.movesIn() {
+			var err error
+			if wanted, err = r.mayTake(ctx, from.(*source091), active); err != nil {
+				return err
+			}
+		}
 		change := from.stop
 		if wanted {
 			change = from.start
@@ -175,9 +181,12 @@ func (r *run) consume(ctx, consuming context.Context, from source) error {
 		}
 
 		// Wait for a reason to decide again.
-		if r.spec.queue != nil {
+		switch {
+		case r.spec.queue != nil:
 			r.awaitDemandCheck(consuming)
-		} else {
+		case r.spec.movesIn():
+			_ = retry.Sleep(consuming, probeEvery) // The loop checks the context.
+		default:
 			<-consuming.Done()
 		}
 	}

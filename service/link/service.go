@@ -7,6 +7,7 @@
 //	run*.go, window.go        source ─► window ─► sink, and back: confirm ─► window ─► acknowledgement
 //	amqp091_*.go, amqp10.go   the sources and sinks
 //	changes.go                a user's request ─► changes of the metadata
+//	move_*.go, *_move.go      a move, which has one link for each queue of a RabbitMQ
 package link
 
 import (
@@ -42,6 +43,8 @@ type Options struct {
 type Queues interface {
 	MaxMessageBytes() int
 	HasDemand(context.Context, *meta.Topic) (bool, error)
+	HasConsumers(context.Context, *meta.Topic) (bool, error)
+	Unsettled(context.Context, *meta.Topic) (int64, error)
 }
 
 // Service runs the links that are assigned to one broker. All methods may be called concurrently.

@@ -27,6 +27,7 @@ type observed struct {
 // connection is what a run knows about its present connection to the source.
 type connection struct {
 	connected, consuming bool
+	yielding             bool // see mayTake
 	demandFailure        error
 
 	asked   time.Time // when the unanswered request for the backlog was sent, or zero
@@ -87,6 +88,8 @@ func judge(o observed, p progress, held int, destinationConnected bool) (state, 
 		return api.LinkBlocked, "the source does not answer"
 	case stalled(o.withheldSince) && o.consuming:
 		return api.LinkBlocked, "the source has ready messages, but delivers none; another consumer may be active"
+	case o.yielding:
+		return api.LinkRunning, "its consumers are still at the source"
 	}
 	return api.LinkRunning, ""
 }

@@ -25,6 +25,9 @@ var (
 // Create checks that the source can be reached, and creates a mirror. It runs on this broker, which repeats the
 // command if the controller fails.
 func (s *Service) Create(ctx context.Context, m api.NewMirror) (*api.Mirror, error) {
+	if s.node.Image().Parameters.Get(meta.MoveKey(meta.DefaultVHost, m.Name)) != "" {
+		return nil, fmt.Errorf("a mirror of RabbitMQ has the name %s", m.Name)
+	}
 	addresses, err := s.createMirror(ctx, m, "", false)
 	if err != nil {
 		return nil, err

@@ -115,6 +115,18 @@ func (s *Service) HasDemand(ctx context.Context, t *meta.Topic) (bool, error) {
 	return err == nil && ready == 0 && idle, err
 }
 
+// HasConsumers reports whether a queue has a consumer. It does not wake the queue.
+func (s *Service) HasConsumers(ctx context.Context, t *meta.Topic) (bool, error) {
+	st, err := s.RPC.Ledger(ctx, meta.PartitionKey{Topic: t.ID}, rpc.OpDemand)
+	return st.Consumers > 0, err
+}
+
+// Unsettled counts the messages of a queue in all states.
+func (s *Service) Unsettled(ctx context.Context, t *meta.Topic) (messages int64, err error) {
+	err = s.RPC.EachLedger(ctx, t, func(st rpc.Status) { messages += st.Ready + st.Unacked }, rpc.OpDemand)
+	return messages, err
+}
+
 // Aliases for the types in the Service's API, so that a front end need not know which subpackage defines them.
 type (
 	Error     = refusal.Error

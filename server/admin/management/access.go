@@ -137,6 +137,7 @@ var routePermissions = func() map[string]permissionFunc {
 		}
 	}
 	all["POST "+parameterPath+checkSuffix] = onHome(alter)
+	all["POST "+movePath+checkSuffix] = onHome(alter)
 	return all
 }()
 

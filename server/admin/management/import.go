@@ -143,6 +143,10 @@ type importer struct {
 	// atStartup skips the entries of existing queues and exchanges, instead of checking that they are equivalent. It
 	// also applies each user and permission only once (load_once.go).
 	atStartup bool
+	// pausesLinks imports shovels and upstreams without starting them, because their broker is still running them.
+	pausesLinks bool
+	// asClient makes each change with the client's own permissions, instead of those of an administrator.
+	asClient bool
 
 	// rankedVHosts are the virtual hosts whose policies the file may have changed, sorted.
 	rankedVHosts []string
@@ -154,7 +158,9 @@ type importer struct {
 
 // run imports all parts, and fills in the report.
 func (i *importer) run() error {
-	sessionOf(i.r.Context()).Administer()
+	if !i.asClient {
+		sessionOf(i.r.Context()).Administer()
+	}
 	if err := i.ownVHost(); err != nil {
 		return err
 	}

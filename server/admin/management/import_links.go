@@ -92,9 +92,11 @@ func (i *importer) link(p *componentParameter) error {
 		loaded = append(loaded, parameter(record, loadedEntry{Password: newFingerprint(digestOf(value))}))
 	}
 
-	changes, d, err := link.Set(i.a.Node.Image(), link.Request{
-		Key: key, Value: value, By: auth.IdentityOfRequest(i.r), MayLackPasswords: true,
-	})
+	request := link.Request{Key: key, Value: value, By: auth.IdentityOfRequest(i.r), MayLackPasswords: true}
+	if i.pausesLinks {
+		request.Paused = new(true)
+	}
+	changes, d, err := link.Set(i.a.Node.Image(), request)
 	if err != nil {
 		return err
 	}
@@ -110,6 +112,8 @@ func (i *importer) link(p *componentParameter) error {
 	name := fmt.Sprintf("parameters %s %s in vhost %s: ", key.Component, key.Name, key.VHost)
 	if len(d.Missing) > 0 {
 		i.add(&i.report.Notes, name+"it does not run, because the file lacks the password of "+d.Missing[0])
+	} else if len(changes) > 0 && d.Set == nil && i.pausesLinks {
+		i.add(&i.report.Notes, name+"it is paused here; resume it with `balsa link resume` once the source is off")
 	} else if len(changes) > 0 && d.Set == nil {
 		i.add(&i.report.Notes, name+"its links now run here; if they also run in the old cluster, delete them there")
 	}

@@ -120,6 +120,14 @@ type stagedPolicy struct {
 
 // importPolicies imports the lists "policies" and "parameters".
 func (i *importer) importPolicies() {
+	if i.asClient {
+		importList(i, "policies", 1, func(p *policy) error {
+			p.VHost = i.vhostOf(p.VHost)
+			return i.a.setPolicy(i.r.Context(), p)
+		})
+		return
+	}
+
 	staged, _ := i.stageAllPolicies(i.parameter)
 	commands := make([]meta.SetPolicy, len(staged))
 	for n, p := range staged {

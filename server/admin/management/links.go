@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"net/http"
 	"slices"
 
@@ -17,6 +18,7 @@ import (
 
 // Links is what the API asks the service that runs the links.
 type Links interface {
+	Moves
 	Status(ctx context.Context, vhost string) []api.Link
 	AwaitSettled(ctx context.Context, vhost string) error
 }
@@ -27,12 +29,12 @@ const parameterPath = "/api/parameters/{component}/{vhost}/{name}"
 // linkComponents are the components that the API lists and changes.
 var linkComponents = append([]string{meta.LinkHostsComponent}, meta.LinkComponents...)
 
-// linkRoutes are the routes for shovels and federation. A team's administrators may use them in their virtual host.
+// linkRoutes are the routes for shovels, federation and moves. A team's administrators may use them in their home.
 func (a *handlers) linkRoutes() map[string]func(*http.Request) (any, error) {
 	control := func(action string) func(*http.Request) (any, error) {
 		return func(r *http.Request) (any, error) { return a.controlLinks(r, parameterKeyOf(r), action) }
 	}
-	return map[string]func(*http.Request) (any, error){
+	all := map[string]func(*http.Request) (any, error){
 		"GET /api/parameters":                     a.inVHost(a.listParameters),
 		"GET /api/parameters/{component}":         a.inVHost(a.listParameters),
 		"GET /api/parameters/{component}/{vhost}": a.inVHost(a.listParameters),
@@ -65,6 +67,8 @@ func (a *handlers) linkRoutes() map[string]func(*http.Request) (any, error) {
 		"GET /api/federation-links/{vhost}":                              a.inVHost(a.listFederationLinks),
 		"DELETE /api/federation-links/vhost/{vhost}/{id}/{node}/restart": a.inVHost(a.restartFederationLink),
 	}
+	maps.Copy(all, a.moveRoutes())
+	return all
 }
 
 func parameterKeyOf(r *http.Request) meta.ParameterKey {
@@ -129,7 +133,7 @@ func (a *handlers) parameterChanges(r *http.Request) ([]meta.Parameter, error) {
 	switch {
 	case key.Component == meta.LinkHostsComponent:
 		return link.AllowHosts(img, key, body.Value)
-	case !key.DefinesLinks():
+	case !slices.Contains(meta.LinkComponents, key.Component):
 		return nil, errNoPlugin(key.Component)
 	}
 	changes, _, err := link.Set(img, link.Request{Key: key, Value: body.Value, By: auth.IdentityOfRequest(r)})

@@ -78,7 +78,7 @@ func federationID(l *api.Link) string { return digestOf(l.LinkID)[:8] }
 func (a *handlers) listFederationLinks(r *http.Request, vhost string) (any, error) {
 	list := []object{}
 	for _, l := range a.Links.Status(r.Context(), vhost) {
-		if l.Kind != api.LinkShovel {
+		if l.IsFederation() {
 			list = append(list, addTexts(describeLink(&l), map[string]string{
 				"id": federationID(&l), "type": l.Kind, l.Kind: l.Name, "upstream_" + l.Kind: l.UpstreamName,
 				"upstream": l.Upstream, "uri": l.From.URI, "status": l.State, "error": l.Reason,
@@ -91,7 +91,7 @@ func (a *handlers) listFederationLinks(r *http.Request, vhost string) (any, erro
 // restartFederationLink restarts all links of the link's upstream.
 func (a *handlers) restartFederationLink(r *http.Request, vhost string) (any, error) {
 	for _, l := range a.Links.Status(r.Context(), vhost) {
-		if l.Kind != api.LinkShovel && federationID(&l) == pathValue(r, "id") {
+		if l.IsFederation() && federationID(&l) == pathValue(r, "id") {
 			return a.controlLinks(r, l.Definition(), api.RestartLinks)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
 
-// Definition is a valid definition. Exactly one of Shovel, Upstream and Set describes it.
+// Definition is a valid definition. Exactly one of Shovel, Upstream, Set and Move describes it.
 type Definition struct {
 	// Value is the definition as JSON, with Hidden in place of each password.
 	Value string
@@ -25,6 +25,7 @@ type Definition struct {
 	Shovel   *Shovel
 	Upstream *Upstream
 	Set      []Member
+	Move     *Move
 }
 
 // Options say how Parse completes a definition. The zero value is valid.
@@ -51,6 +52,8 @@ func Parse(component string, value []byte, o Options) (*Definition, error) {
 		p.result.Upstream = readUpstream(p.object(decoded))
 	case meta.UpstreamSetComponent:
 		p.result.Set = readSet(p, decoded)
+	case meta.MoveComponent:
+		p.result.Move = readMove(p.object(decoded), value)
 	default:
 		return nil, fmt.Errorf("the component %.100q does not define links", component)
 	}

@@ -75,6 +75,7 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	case rpc.OpDemand:
 		l.View(func(state *ledger.Ledger) {
 			st.Ready, st.Open = state.Ready(), state.Assigns() && state.HasIdleConsumer(0)
+			st.Consumers, st.Unacked = int64(state.Consumers()), state.Unsettled()-st.Ready
 		})
 		return st.Append(nil), nil
 	case rpc.OpFollowPause:

@@ -22,6 +22,9 @@ const (
 // deleteRetry is the pause after a failed attempt to delete an unused queue.
 const deleteRetry = time.Second
 
+// movedRecheck is the least time between two checks whether a move still keeps a queue from expiring.
+const movedRecheck = time.Minute
+
 // reattachTime is how long a queue waits for its consumers to attach again after its log was recovered. Until then, the
 // queue is not deleted for being unused.
 const reattachTime = 10 * time.Second
@@ -60,6 +63,11 @@ func (l *Leadership) deleteIfUnused(limits *options.Queue) {
 		}
 		if unused < expires {
 			l.schedule(expires - unused)
+			return
+		}
+		if l.s.Node.Image().Parameters.IsMoved(l.name()) { // its consumers may still be at the source
+			l.markUsed()
+			l.schedule(max(expires, movedRecheck))
 			return
 		}
 	}

@@ -30,8 +30,9 @@ const (
 	OpGrantCredit = 6
 	// OpReread has an answer of its own: see Reread.
 	OpReread = 8
-	// OpDemand reports only Ready, and in Open whether a consumer without a negative priority has room. No majority
-	// confirms it, and it does not count as a use of the queue. It needs meta.LinksLevel.
+	// OpDemand reports Ready and Consumers, in Unacked all other unsettled messages, and in Open whether a consumer
+	// without a negative priority has room. No majority confirms it, and it does not count as a use of the queue. It
+	// needs meta.LinksLevel.
 	OpDemand = 9
 	// OpFollowPause is answered when the ledger is paused or resumed as the leader's metadata says. The caller first
 	// waits until all brokers have that metadata. It needs meta.StandbyLevel.

@@ -56,7 +56,7 @@ func (s *Topology) DeclareExchange(ctx context.Context, x Exchange) error {
 	case hasLineBreak(x.Name):
 		return lineBreakInName("exchange", x.Name)
 	}
-	if err := x.checkType(); err != nil {
+	if err := x.CheckType(); err != nil {
 		return err
 	}
 	arguments, err := encodeArguments(x.Arguments)
@@ -100,8 +100,8 @@ func (s *Topology) redeclareExchange(ctx context.Context, old *meta.Exchange, x 
 	return refusal.Of(s.awaitEffect(ctx, meta.SetExchange{Name: meta.QueueName{VHost: x.VHost, Name: x.Name}}))
 }
 
-// checkType refuses an unknown exchange type, and arguments that are invalid for the type.
-func (x *Exchange) checkType() error {
+// CheckType refuses an unknown exchange type, and arguments that are invalid for the type.
+func (x *Exchange) CheckType() error {
 	kind, all := x.Type, strings.Join(exchangeTypes, ", ")
 	if x.Type == router.Delayed {
 		kind, _ = x.Arguments[router.DelayedTypeArgument].(string)
