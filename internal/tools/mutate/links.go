@@ -52,4 +52,24 @@ var ofLinks = []removal{
 		"|| k.IsLinkState()", "",
 		"cluster/meta", "TestLinkStateStaysInItsCluster",
 	},
+	{
+		lk + 7, "a move leaves auto-delete queues alone", "service/link:belongsToClients",
+		"q.Exclusive || q.AutoDelete", "q.Exclusive",
+		"service/link", "TestRuleK7MoveTakesNothingThatTheSourceStillNeeds",
+	},
+	{
+		lk + 7, "a move waits for the consumers", "service/link:mayTake",
+		"return take, nil", "return true, nil",
+		"service/link", "TestRuleK7MoveTakesNothingThatTheSourceStillNeeds",
+	},
+	{
+		lk + 7, "a moved queue does not expire", "service/queue/leader:deleteIfUnused",
+		"if l.s.Node.Image().Parameters.IsMoved(l.name()) {", "if false {",
+		"service/link", "TestRuleK7MoveTakesNothingThatTheSourceStillNeeds",
+	},
+	{
+		lk + 8, "a client of the source keeps a move from being complete", "service/link:explain",
+		"clients = append(clients, client.Name)", "_ = client",
+		"service/link", "TestRuleK8MoveIsCompleteOnlyOnEvidence",
+	},
 }

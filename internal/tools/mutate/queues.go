@@ -217,4 +217,34 @@ var ofQueues = []removal{
 		"!e.known || epoch > e.last+1", "!e.known",
 		"service/queue/leader", "TestRuleQ24GatewayReturnsFromARivalLeader",
 	},
+	{
+		q + 25, "a key that an ancestor has is held", "service/queue/leader:consultAncestors",
+		"a.Due = Held + min(a.Due, Held-1)", "_ = a",
+		"service/queue", "TestRuleQ25OnlyTheKeysOfOlderMessagesWait|TestQueueGrowsUnderLoadAndKills",
+	},
+	{
+		q + 25, "a partition consults its ancestors until they are drained", "service/queue/leader:awaitAncestors",
+		"isDrained = isDrained && a.Start >= x.last[ancestor]", "_ = a",
+		"service/queue", "TestRuleQ25OnlyTheKeysOfOlderMessagesWait",
+	},
+	{
+		q + 25, "a batch waits for those of the old partitions", "service/queue/producer:earlier",
+		"at.partition < key.Partition && at.among < among", "at.partition < 0",
+		"service/queue", "TestRuleQ25MessageWaitsForItsUnstoredPredecessor",
+	},
+	{
+		q + 26, "the IDs of ancestors count", "service/queue/leader:consultAncestors",
+		"if has[len(keyed)+i] {", "if i < 0 {",
+		"service/queue", "TestRuleQ26WindowOutlastsLeadersAndGrowth",
+	},
+	{
+		q + 26, "an image has the IDs", "service/queue/ledger:Encode",
+		"if len(m.ids) > 0 {", "if false {",
+		"service/queue/ledger", "TestRuleQ26IDsAreInSnapshotsAndImages",
+	},
+	{
+		q + 26, "a dead-lettered message has no ID", "service/queue/message:DeduplicationID",
+		"if m.Letter ||", "if false ||",
+		"service/queue", "TestRuleQ26ReturningMessagesAreNoDuplicates",
+	},
 }
