@@ -162,10 +162,11 @@ func TestMirrorWaitFailsIfATopicIsLeftOut(t *testing.T) {
 	source.must("user secret shop --generate")
 	source.must("quota set --user shop producer_byte_rate=1000")
 	check := "mirror check old --accept topic:orders --from " + source.addr
-	c.must(check, "share-group workers", "secret shop")
-	c.must(check+" -c mirror.definitions.enable=false", "Client quotas are not copied")
-	c.awaits("mirror status old", "share-group workers blocking")
+	c.must(check, "secret shop")
 	c.awaits("mirror status old", "secret shop note")
+	c.must(check+" -c mirror.definitions.enable=false", "Client quotas are not copied", "share-group workers")
+	c.must("mirror alter old -c mirror.definitions.enable=false")
+	c.awaits("mirror status old", "share-group workers blocking")
 	c.fails("mirror promote old", base.ExitFailed, "share-group workers")
 
 	c.must("mirror alter old --exclude-topics orders --unset mirror.accepted")

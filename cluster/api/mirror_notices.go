@@ -24,10 +24,10 @@ const (
 	NoticeOffsets      = "offsets"       // a group's offsets wait for a topic, or cannot be set back
 	NoticeMovedGroup   = "moved-group"   // a group has committed in both clusters
 	NoticeDeletedGroup = "deleted-group" // only this cluster still has a group's copied offsets
-	NoticeShareGroup   = "share-group"
-	NoticeCoordinators = "coordinators" // the source does not show whether it lists all groups
-	NoticeSecret       = "secret"       // a user's secret for RocketMQ clients
-	NoticeSchemas      = "schemas"      // the mirror does not select the topic of the source's schema registry
+	NoticeShareGroup   = "share-group"   // the offsets or the settings of a share group are not copied
+	NoticeCoordinators = "coordinators"  // the source does not show whether it lists all groups
+	NoticeSecret       = "secret"        // a user's secret for RocketMQ clients
+	NoticeSchemas      = "schemas"       // the mirror does not select the topic of the source's schema registry
 	NoticeSetting      = "setting"
 	NoticeACL          = "acl"
 	NoticeACLConflict  = "acl-conflict"  // a changed ACL covers both a copy and a promoted topic

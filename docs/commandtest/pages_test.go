@@ -66,7 +66,6 @@ var fixtures = map[string]fixture{
 		other: "old-1:9092",
 		setup: []string{
 			`printf 'num.partitions=3\nnum.io.threads=8\n' > server.properties`,
-			`echo '{"queues": [{"name": "packing", "vhost": "/", "durable": true}]}' > definitions.json`,
 			"balsa topic create orders --brokers old-1:9092",
 			"seq 3 | balsa produce orders --brokers old-1:9092",
 		},
@@ -74,8 +73,11 @@ var fixtures = map[string]fixture{
 		before: map[string]string{
 			"mirror status old --wait": "balsa consume orders --group billing --brokers old-1:9092",
 			"mirror promote":           "echo 4 | balsa produce orders --brokers old-1:9092",
+			"mirror check rabbit": "balsa queue declare packing --brokers old-1:9092 && " +
+				"echo tea | balsa publish --queue packing --brokers old-1:9092",
 		},
 		after: []string{
+			"balsa queue peek packing | grep tea",
 			"echo 5 | balsa produce orders",
 			`test "$(balsa consume orders --group billing --format '%o=%v ')" = '3=4 4=5 '`,
 		},

@@ -78,7 +78,9 @@ func runPage(t *testing.T, page string, source []byte, commands []command) {
 	f := fixtures[page]
 	s := newShell(t, f)
 	if f.other != "" {
-		s.otherName, s.otherAddress = f.other, startCluster(t, 1, false).Address
+		other := startCluster(t, 1, false)
+		host, _, _ := strings.Cut(f.other, ":")
+		s.other = []string{f.other, other.Address, host + ":9644", other.HTTPAddress()}
 	}
 	for _, line := range f.setup {
 		s.run(line)
@@ -121,8 +123,7 @@ type shell struct {
 	dir   string
 	env   []string
 	adapt *strings.Replacer // It replaces the default addresses and paths with those of the test.
-	// otherName is the page's name for the second cluster, which is at otherAddress. Both are empty if there is none.
-	otherName, otherAddress string
+	other []string          // It has the page's addresses of a second cluster, each followed by the real one.
 }
 
 func newShell(t *testing.T, f fixture) *shell {
@@ -180,7 +181,7 @@ func (s *shell) try(line string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
-	adapted := s.adapt.Replace(strings.ReplaceAll(line, s.otherName, s.otherAddress))
+	adapted := s.adapt.Replace(strings.NewReplacer(s.other...).Replace(line))
 	cmd := exec.CommandContext(ctx, "bash", "-o", "pipefail", "-c", adapted)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, 10*time.Second
 	out, err := cmd.CombinedOutput()

@@ -57,6 +57,8 @@ func TestMirrors(t *testing.T) {
 	v.shows("#topics tbody", `(?s)^orders\s+copying.*payments\s+promoted`)
 	c.run("echo first | balsa produce payments")
 
+	v.moveIn(source.Nodes[0])
+
 	testkit.Must(t, source.Nodes[0].Kill())
 	v.section("Overview")
 	v.shows("h1", "^Mirror old cannot copy")
@@ -87,4 +89,27 @@ func TestMirrors(t *testing.T) {
 	v.click("back")
 	v.shows("#mirror dt", "^State\nLast complete copy$")
 	v.page("mirror-unread")
+}
+
+// moveIn moves a queue in and back. A Balsa broker stands in for RabbitMQ.
+func (v *tour) moveIn(source *harness.Node) {
+	atSource := `export BALSA_BROKERS="$1"; `
+	v.c.run(atSource+"balsa vhost create rabbit; balsa queue declare mails --vhost rabbit", source.KafkaAddr)
+	v.c.run(atSource+"seq 3 | balsa publish --queue mails --vhost rabbit", source.KafkaAddr)
+
+	v.section("Queues", "Links", "Move in from RabbitMQ")
+	v.ask("mirror", "rabbit", "from", "amqp://guest@"+source.KafkaAddr, "management", "http://"+source.HTTPAddr,
+		"from-vhost", "rabbit", "into-vhost", "moved")
+	v.fill("password", "guest")
+	v.act()
+	v.shows("#queues tbody", `^mails rabbit\s+mov\w+\s+3\s+0\s`)
+	v.page("rabbitmq-mirror")
+
+	v.click("Move back")
+	v.act()
+	v.c.shows(atSource+"balsa queue list --vhost rabbit", `mails +classic +3 `, source.KafkaAddr)
+	v.click("Delete")
+	v.act()
+	v.c.lacks("balsa mirror list", "rabbit")
+	v.c.run(atSource+"balsa vhost delete rabbit --everything --yes", source.KafkaAddr)
 }

@@ -5,12 +5,15 @@ package link
 import (
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"reflect"
 	"strings"
 	"time"
 
@@ -83,11 +86,22 @@ func (a sourceAPI) getFrom(ctx context.Context, base *url.URL, path string, into
 		return err
 	case len(body) > maxSourceAnswer:
 		return fmt.Errorf("/api/%s has more than %d bytes", name, maxSourceAnswer)
-	case json.Unmarshal(body, into) != nil:
-		return errors.New("the answer is not that of RabbitMQ's API")
+	}
+	if err := jsonv2.Unmarshal(body, into, erlangJSON); err != nil {
+		return fmt.Errorf("/api/%s does not answer like RabbitMQ: %.200w", name, err)
 	}
 	return nil
 }
+
+// erlangJSON decodes RabbitMQ's answers, in which an empty object can appear as a list.
+var erlangJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.WithUnmarshalers(
+	jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, into any) error {
+		if d.PeekKind() == '[' && reflect.TypeOf(into).Elem().Kind() == reflect.Struct {
+			return d.SkipValue()
+		}
+		return errors.ErrUnsupported
+	}),
+))
 
 // sourceQueue is an entry of /api/queues.
 type sourceQueue struct {
@@ -142,7 +156,7 @@ type census struct {
 	consumers []struct {
 		Tag     string `json:"consumer_tag"`
 		Queue   struct{ Name, VHost string }
-		Channel json.RawMessage `json:"channel_details"` // a connectionRef, or an empty list for a new channel
+		Channel connectionRef `json:"channel_details"`
 	}
 	exchanges []struct {
 		Name, VHost string

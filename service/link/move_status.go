@@ -3,7 +3,6 @@ package link
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -151,13 +150,11 @@ func (v *moveView) describeClients(c *census) map[meta.QueueName][]string {
 
 	consumers := map[meta.QueueName][]string{}
 	for _, consumer := range c.consumers {
-		var channel connectionRef
-		_ = json.Unmarshal(consumer.Channel, &channel) // see census
-		if own[channel.Connection] || consumer.Tag == moveConsumerTag {
+		if own[consumer.Channel.Connection] || consumer.Tag == moveConsumerTag {
 			continue
 		}
 		name := "consumer " + consumer.Tag
-		if i, known := index[channel.Connection]; known {
+		if i, known := index[consumer.Channel.Connection]; known {
 			name = v.Clients[i].Name
 			v.Clients[i].Consumers++
 		}

@@ -257,7 +257,7 @@ func (c *checker) checkGroups(ctx context.Context) error {
 		c.problem("", "Some group offsets cannot be copied now: %v.", c.source.explain(err))
 	}
 	for _, g := range groups {
-		if g.err == nil && !g.share && slices.ContainsFunc(g.topics, c.config.CopiesTopic) {
+		if g.err == nil && slices.ContainsFunc(g.topics, c.config.CopiesTopic) {
 			c.report.Groups++
 		}
 	}

@@ -24,7 +24,7 @@ func (c *checker) surveyGroups(ctx context.Context) (*round, map[string]*sourceG
 	for pause := (retry.Backoff{Min: 100 * time.Millisecond, Max: time.Second}); ; {
 		r := newRound(c.config, nil)
 		r.source = c.all
-		groups, err := r.surveyGroups(ctx, c.source)
+		groups, err := r.surveyGroups(ctx, c.img, c.source)
 		if err == nil || time.Since(began) >= surveyPatience || pause.Wait(ctx) != nil {
 			return r, groups, err
 		}

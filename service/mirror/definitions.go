@@ -26,7 +26,8 @@ const (
 	stages
 )
 
-// definition is a user, quota, virtual host, exchange, binding, policy or parameter, as the command that creates it.
+// definition is a user, quota, virtual host, exchange, binding, policy, parameter or the settings of a group, as the
+// command that creates it.
 type definition struct {
 	key, name string // for meta.Mirror.Owned, and for people
 	stage     int
@@ -35,6 +36,7 @@ type definition struct {
 	recreate  bool         // a change needs remove before create
 	topic     string       // the target of a binding, or the topic of a share
 	user      string       // the user that a parameter belongs to
+	group     string       // the group that has these settings
 }
 
 // define describes a command. It returns false for a command that a mirror does not copy, whatever the source sends.
@@ -65,6 +67,11 @@ func define(c meta.Command, topic string) (d definition, ok bool) {
 			unset[key] = nil
 		}
 		d.remove, d.recreate = meta.SetClientQuotas{Entity: e, Set: unset}, true
+	case meta.SetGroupConfigs:
+		identify("group settings", c.Group)
+		d.group, d.remove = c.Group, meta.SetGroupConfigs{Group: c.Group, ReplaceAll: true}
+		_, isSubscription := meta.ClientMetricsName(c.Group)
+		return d, c.ReplaceAll && !isSubscription
 	case meta.SetExchange:
 		identify("exchange", c.Name.VHost, c.Name.Name)
 		d.remove, d.recreate = meta.DeleteExchange{Name: c.Name}, true
@@ -127,6 +134,14 @@ func definitionsOf(img *meta.Image) map[string]definition {
 		for name, user := range img.Users.ByName.All() {
 			add(setUser(name, user), "")
 		}
+	}
+	groups, _ := img.ConfiguredGroups()
+	for _, group := range groups {
+		c := meta.SetGroupConfigs{Group: group, Set: map[string]*string{}, ReplaceAll: true}
+		for key, value := range img.GroupConfig(group) {
+			c.Set[key] = &value
+		}
+		add(c, "")
 	}
 	for _, p := range img.Parameters.All() {
 		c := meta.SetParameters{Changes: []meta.Parameter{p}}
@@ -287,8 +302,9 @@ func userKey(name string) string { return ownedKey(ownedDefinition, "user", name
 
 func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.MirrorDefinitions) (p definitionPlan) {
 	wanted, unknown := decodeDefinitions(img, source.Definitions)
-	have := definitionsOf(img)
-	p.leftOut = slices.Concat(uncopied(img, source, config.ResolveMirror(m.Settings)), secretGaps(img, source))
+	have, settings := definitionsOf(img), config.ResolveMirror(m.Settings)
+	maps.DeleteFunc(wanted, func(_ string, d definition) bool { return d.group != "" && !settings.CopiesGroup(d.group) })
+	p.leftOut = slices.Concat(uncopied(img, source, settings), secretGaps(img, source))
 	foreign := func(key string) bool {
 		_, exists := have[key]
 		return exists && !owns(m, key)

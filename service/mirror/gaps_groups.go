@@ -14,13 +14,18 @@ import (
 	"github.com/balsa-broker/balsa/service/coordinator/group"
 )
 
-// uncopiedShareGroup is the reason for a share group of the source.
-const uncopiedShareGroup = "its offsets and settings are not copied, so by default it skips its backlog. If it has " +
-	"run here before, it receives again what it has processed in the source. Let it finish there, and set its " +
-	"offsets or its share.auto.offset.reset here. Then accept this entry"
+// The reasons for a share group of the source.
+const (
+	uncopiedShareGroup = "its offsets are not copied, so by default it skips its backlog. Let it finish in the source, " +
+		"and set its offsets or its share.auto.offset.reset here. Then accept this entry"
+	uncopiedShareSettings = "its offsets are copied, but not its settings, such as its isolation level. " +
+		"Set them here with `balsa config set --group`. Then accept this entry"
+)
 
 // surveyGroups reads the source's groups, and lists those whose offsets cannot be copied. It returns all groups.
-func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[string]*sourceGroup, err error) {
+func (r *round) surveyGroups(
+	ctx context.Context, img *meta.Image, src *source,
+) (groups map[string]*sourceGroup, err error) {
 	groups, err = src.groups(ctx, r.config.CopiesGroup)
 	if err != nil {
 		return groups, err
@@ -39,10 +44,7 @@ func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[strin
 		g := groups[name]
 		r.groupTopics[name] = g.topics
 		switch {
-		case g.share:
-			if len(g.topics) == 0 || slices.ContainsFunc(g.topics, r.selects) {
-				r.leaveOut(api.NoticeShareGroup, name, uncopiedShareGroup)
-			}
+		case g.share && r.surveyShareGroup(img, src, g):
 		case g.err == nil, errors.Is(g.err, kerr.GroupIDNotFound):
 		case errors.Is(g.err, kerr.GroupAuthorizationFailed):
 			r.leaveOut(api.NoticeGroup, name, "the source's user needs DESCRIBE on the group")
@@ -53,6 +55,24 @@ func (r *round) surveyGroups(ctx context.Context, src *source) (groups map[strin
 		}
 	}
 	return groups, err
+}
+
+// surveyShareGroup lists what the mirror cannot copy of a share group. It returns false if g.err remains to be handled.
+func (r *round) surveyShareGroup(img *meta.Image, src *source, g *sourceGroup) (handled bool) {
+	switch {
+	case len(g.topics) > 0 && !slices.ContainsFunc(g.topics, r.selects), errors.Is(g.err, kerr.GroupIDNotFound):
+		return true
+	case !copiesShareGroups(img), g.err != nil && !kerr.IsRetriable(g.err):
+		r.leaveOut(api.NoticeShareGroup, g.name, uncopiedShareGroup)
+		return true
+	case !src.balsa || src.names.renames() || !r.config.Definitions:
+		r.leaveOut(api.NoticeShareGroup, g.name, uncopiedShareSettings)
+	}
+
+	if slices.ContainsFunc(g.offsets, func(o sourceOffset) bool { return o.offset < 0 && r.selects(o.topic) }) {
+		g.err = kerr.LeaderNotAvailable
+	}
+	return g.err == nil
 }
 
 // copiedGroup is a group with the topics for which it has copied offsets in this cluster.

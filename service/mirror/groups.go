@@ -15,6 +15,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/coordinator/group"
+	"github.com/balsa-broker/balsa/service/queue/share"
 )
 
 const (
@@ -43,7 +44,7 @@ func (w *worker) readGroups(ctx context.Context, r *round) (err error) {
 		r.comparedGroups = true
 		return nil
 	}
-	groups, err := r.surveyGroups(ctx, w.source)
+	groups, err := r.surveyGroups(ctx, w.node.Image(), w.source)
 	if err == nil && !r.lacksGroups {
 		w.findDeletedGroups(ctx, r, groups)
 	}
@@ -52,12 +53,12 @@ func (w *worker) readGroups(ctx context.Context, r *round) (err error) {
 	r.groups = map[string]*sourceGroup{}
 	for _, name := range sortedKeys(groups) {
 		g := groups[name]
-		if g.err != nil {
+		if g.err != nil || (g.share && !copiesShareGroups(img)) {
 			continue
 		}
 		g.offsets = slices.DeleteFunc(g.offsets, func(o sourceOffset) bool {
 			if t := img.Topic(o.topic); t != nil && t.Mirror != nil && t.Mirror.Name == w.name {
-				return t.Mirror.FailedOver
+				return t.Mirror.FailedOver || o.offset < 0 || (g.share && t.HasLedger()) // the ledger has that position
 			}
 			return m == nil || !m.Phase.Copies() || !r.selects(o.topic)
 		})
@@ -74,10 +75,16 @@ func (w *worker) readGroups(ctx context.Context, r *round) (err error) {
 	return err
 }
 
+// copiesShareGroups reports whether all coordinators can take over the start offsets of a share group.
+func copiesShareGroups(img *meta.Image) bool {
+	return img.Feature(meta.FeatureBalsa) >= meta.GrowthLevel && share.Enabled(img) == nil
+}
+
 // groupCommit is the offsets of one group, on their way to its coordinator.
 type groupCommit struct {
 	Group   []byte                 `json:"group"` // not a string, because JSON would replace invalid UTF-8
 	Offsets []group.MirroredOffset `json:"offsets"`
+	Share   bool                   `json:"share,omitempty"`
 }
 
 type commitRequest struct {
@@ -99,7 +106,7 @@ func (w *worker) commitGroups(
 	outcomes := map[string]groupOutcome{}
 	var commits []groupCommit
 	for name, g := range r.groups {
-		commit, outcome := groupCommit{Group: []byte(name)}, groupOutcome{offsets: g.offsets}
+		commit, outcome := groupCommit{Group: []byte(name), Share: g.share}, groupOutcome{offsets: g.offsets}
 		for _, o := range g.offsets {
 			t := img.Topic(o.topic)
 			problem := ""
@@ -227,11 +234,9 @@ func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOu
 	commits.SetLimit(parallelCommits)
 	for i, g := range req.Groups {
 		commits.Go(func() error {
-			switch err := s.o.Groups.CommitMirrored(ctx, string(g.Group), g.Offsets, req.ReadAt); {
+			switch local, err := s.commitGroup(ctx, g, req.ReadAt); {
 			case errors.Is(err, group.ErrMoved):
-				outcomes[i].Moved = true
-				outcomes[i].Local, err = s.o.Groups.LocalOffsets(string(g.Group), g.Offsets)
-				return err
+				outcomes[i].Moved, outcomes[i].Local = true, local
 			case errors.Is(err, kerr.OffsetMetadataTooLarge):
 				outcomes[i].Problem = "the metadata of an offset is longer than offset.metadata.max.bytes in this cluster"
 			case errors.Is(err, kerr.InvalidGroupID), errors.Is(err, kerr.PolicyViolation):
@@ -243,6 +248,18 @@ func (s *Service) commitLocal(ctx context.Context, req commitRequest) ([]groupOu
 		})
 	}
 	return outcomes, commits.Wait()
+}
+
+// commitGroup commits the offsets of one group. With group.ErrMoved, it returns the group's own offsets.
+func (s *Service) commitGroup(ctx context.Context, g groupCommit, readAt int64) ([]int64, error) {
+	if g.Share {
+		return s.o.Groups.CommitMirroredShare(ctx, string(g.Group), g.Offsets)
+	}
+	if err := s.o.Groups.CommitMirrored(ctx, string(g.Group), g.Offsets, readAt); !errors.Is(err, group.ErrMoved) {
+		return nil, err
+	}
+	local, err := s.o.Groups.LocalOffsets(string(g.Group), g.Offsets)
+	return local, cmp.Or(err, group.ErrMoved)
 }
 
 // groupStatus says of each group whether it may move.

@@ -27,7 +27,7 @@ type sourceGroup struct {
 	committing bool           // its offsets changed while it had no members
 	offsets    []sourceOffset // sorted by topic and partition
 	topics     []string       // those for which it has offsets, sorted
-	share      bool           // it is a share group, so its offsets are not read
+	share      bool           // it is a share group, whose offsets are those of its first unsettled records
 	err        error          // why its offsets cannot be read
 }
 
@@ -61,7 +61,7 @@ func (s *source) groups(ctx context.Context, selected func(string) bool) (map[st
 			return err
 		}
 		shared := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return !g.share })
-		s.findShareTopics(ctx, broker, shared)
+		s.fetchShareOffsets(ctx, broker, shared)
 		// Offsets that a transaction has not committed yet matter only in a group that seems to have stopped.
 		idle := slices.DeleteFunc(slices.Clone(groups), func(g *sourceGroup) bool { return g.share || g.active })
 		if err := s.fetchOffsets(ctx, broker, idle, true); err != nil {
@@ -251,25 +251,42 @@ func (s *source) rocketMQMembers(ctx context.Context) (map[string]bool, error) {
 	return active, nil
 }
 
-// findShareTopics reads the topics of share groups from their coordinator. If that fails, they stay unknown, and the
-// groups count as readers of every topic.
-func (s *source) findShareTopics(ctx context.Context, broker int32, groups []*sourceGroup) {
+// fetchShareOffsets reads the start offsets of share groups from their coordinator. A partition whose leader does not
+// answer gets the offset -1.
+func (s *source) fetchShareOffsets(ctx context.Context, broker int32, groups []*sourceGroup) {
 	for some := range slices.Chunk(groups, groupsPerRequest) {
 		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 		for _, g := range some {
 			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.name})
 		}
 		resp, err := s.ask(ctx, broker, req)
-		if err != nil {
-			return
+		for _, g := range some {
+			g.err = cmp.Or(err, error(kerr.NotCoordinator)) // until the response has the group
 		}
+		if err != nil {
+			continue
+		}
+
 		for _, rg := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
 			if i := slices.IndexFunc(some, func(g *sourceGroup) bool { return g.name == rg.GroupID }); i >= 0 {
-				for _, t := range rg.Topics {
-					some[i].topics = append(some[i].topics, t.Topic)
-				}
-				slices.Sort(some[i].topics)
+				some[i].readShare(&rg)
 			}
 		}
 	}
+}
+
+func (g *sourceGroup) readShare(resp *kmsg.DescribeShareGroupOffsetsResponseGroup) {
+	g.err = kerr.ErrorForCode(resp.ErrorCode)
+	for _, t := range resp.Topics {
+		g.topics = append(g.topics, t.Topic)
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				g.offsets = append(g.offsets, sourceOffset{topic: t.Topic, partition: p.Partition, offset: -1})
+			} else if p.StartOffset >= 0 && p.Partition >= 0 {
+				g.offsets = append(g.offsets, sourceOffset{topic: t.Topic, partition: p.Partition, offset: p.StartOffset})
+			}
+		}
+	}
+	slices.Sort(g.topics)
+	slices.SortFunc(g.offsets, byPartition)
 }

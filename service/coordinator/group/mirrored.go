@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -182,6 +183,11 @@ func (c *Coordinator) topicsByGroup(counts func(*meta.Topic, Offset) bool) (map[
 			st.Groups(func(g *Group) {
 				for _, o := range g.Offsets {
 					if t := img.TopicByID(o.TopicID); t != nil && counts(t, o) {
+						topics[g.ID] = append(topics[g.ID], t.Name)
+					}
+				}
+				for _, id := range cmp.Or(g.Share, &ShareGroup{}).mirroredTopics() {
+					if t := img.TopicByID(id); t != nil && counts(t, Offset{Mirrored: true}) {
 						topics[g.ID] = append(topics[g.ID], t.Name)
 					}
 				}

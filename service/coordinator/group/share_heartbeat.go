@@ -232,7 +232,7 @@ func (s *shard) logShare(g *group, sg *ShareGroup, img *meta.Image, records []Re
 	return nil
 }
 
-// newGrantID returns a random ID that is never 0.
+// newGrantID returns a random odd ID.
 func newGrantID() uint64 { return rand.Uint64() | 1 }
 
 func newShareTopic(t *meta.Topic) *shareTopic {
