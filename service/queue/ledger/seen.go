@@ -90,8 +90,9 @@ func (l *Ledger) forgetIDs(at int64) {
 }
 
 // expireIDs ends a frame. Records that await admission may have arrived long ago, so the clock does not apply to them.
+// A former standby can have IDs before its leader has logged the settings.
 func (l *Ledger) expireIDs() {
-	if len(l.seen.list) == 0 || l.standby {
+	if len(l.seen.list) == 0 || l.standby || l.seen.size == 0 {
 		return
 	}
 	if l.next == l.end {

@@ -61,6 +61,9 @@ func (l *Ledger) set(s Setting, value int64) {
 		l.setStandby(value)
 	case DedupSize:
 		l.seen.size = int(min(max(value, 0), MaxLimit))
+		if l.seen.size == 0 && !l.standby {
+			l.seen.replace(nil)
+		}
 	case DedupWindow:
 		l.seen.window = min(max(value, 0), maxDelay)
 	case Independent:

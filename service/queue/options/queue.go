@@ -360,7 +360,8 @@ func (l *Queue) Changes(state *ledger.Ledger) (commands []ledger.Command) {
 		wanted[ledger.PendingLimit] = l.PendingLimit()
 	}
 	for _, s := range ledgerSettings {
-		if state.Setting(s) != wanted[s] {
+		unusedIDs := s == ledger.DedupSize && wanted[s] == 0 && state.IDs() > 0 && !state.Standby()
+		if state.Setting(s) != wanted[s] || unusedIDs {
 			commands = append(commands, ledger.Command{Kind: ledger.Set, Setting: s, Value: wanted[s]})
 		}
 	}
