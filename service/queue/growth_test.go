@@ -296,3 +296,14 @@ func growUnderLoadAndKills(t *testing.T, seed uint64) {
 	}
 	AwaitReady(t, gateway, "orders", 0)
 }
+
+func TestDeletionCountsMessagesThatWaitForTheirKey(t *testing.T) {
+	testbed.Simulate(t, func(t *testing.T) {
+		s := OneBroker(t, meta.BalsaLevel)
+		DeclareDurable(t, s, "orders", fieldtable.Table{"x-order-by-key": true})
+		storeKeyed(t, s, "key", "a", "b", "c")
+		testkit.Must(t, s.Sleep(time.Second))
+		messages, err := s.DeleteQueue(t.Context(), "/", "orders", "", false, false)
+		WantText(t, fmt.Sprint(messages, err), "3 <nil>")
+	})
+}

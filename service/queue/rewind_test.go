@@ -130,3 +130,26 @@ func TestRewindThatWouldLoseMessagesIsRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestRewindMakesNoMessageADuplicate(t *testing.T) {
+	for name, window := range map[string]fieldtable.Table{"queued": {}, "window": {meta.CacheTTL: int64(500)}} {
+		t.Run(name, func(t *testing.T) {
+			testbed.Simulate(t, func(t *testing.T) {
+				s := OneBroker(t, meta.BalsaLevel)
+				window[meta.Deduplication] = true
+				DeclareDurable(t, s, "orders", window)
+				Configure(t, s, "orders", "retention.ms", "86400000")
+				since := moment(t, s)
+				sendIdentified(t, s, "7", "old", "dropped")
+				delivers(t, s, "old")
+				testkit.Must(t, s.Sleep(time.Second))
+				sendIdentified(t, s, "7", "waiting")
+
+				WantText(t, rewind(t, s, since, false), "2 false")
+				delivers(t, s, "old", "dropped", "waiting")
+				sendIdentified(t, s, "8", "later", "duplicate")
+				delivers(t, s, "later")
+			})
+		})
+	}
+}

@@ -234,7 +234,8 @@ func TestDeliveriesOfAnEndedSessionAreReclaimed(t *testing.T) {
 		x.sending = true // nothing is sent
 		c := &queueConsumer{o: Consume{Wake: func() {}}}
 		p := &partitionConsumer{session: x, consumer: c, id: 1, once: once}
-		x.parts[1], c.parts() = p, []*partitionConsumer{p}
+		x.parts[1] = p
+		c.partitions.Store(&[]*partitionConsumer{p})
 		p.attachLocked()
 		x.receiveLocked(1, rpc.Delivery{Number: 1, Count: 1})
 		c.Settle(Acked, 1)
@@ -258,7 +259,8 @@ func TestRuleQ3CutOffGatewayStopsDelivering(t *testing.T) {
 		s.sessions[x.key] = x
 		c := &queueConsumer{o: Consume{Prefetch: 2, Wake: func() {}}}
 		p := &partitionConsumer{session: x, consumer: c, id: 1}
-		c.parts(), x.parts[1] = []*partitionConsumer{p}, p
+		x.parts[1] = p
+		c.partitions.Store(&[]*partitionConsumer{p})
 		x.addLocked(p.attachCommand())
 
 		answer := openSession(x)

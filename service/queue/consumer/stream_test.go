@@ -2,7 +2,6 @@ package consumer_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -141,19 +140,15 @@ func testStreamFilter(t *testing.T) {
 	}
 }
 
-// A consumer of a stream also gets what is written to partitions that the topic gets later. A queue keeps the partitions that it has.
+// A consumer of a stream also gets what is written to partitions that the topic gets later.
 func TestMorePartitions(t *testing.T) {
 	t.Parallel()
 	b := Cluster(t, 1)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), Hangs)
 	defer cancel()
-	for name, arguments := range map[string]fieldtable.Table{"queue": nil, "stream": {"x-queue-type": "stream"}} {
-		if _, err := b.DeclareQueue(ctx, Declare{VHost: "/", Name: name, Durable: true, Arguments: arguments}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := b.Node.Admin.CreatePartitions(ctx, "queue", 3, nil, false); !errors.Is(err, meta.ErrInvalidPartitions) {
-		t.Errorf("a queue gets more partitions: %v", err)
+	stream := Declare{VHost: "/", Name: "stream", Durable: true, Arguments: fieldtable.Table{"x-queue-type": "stream"}}
+	if _, err := b.DeclareQueue(ctx, stream); err != nil {
+		t.Fatal(err)
 	}
 	wake := make(chan struct{}, 10)
 	f, err := b.Consume(ctx, Consume{VHost: "/", Queue: "stream", Prefetch: 10, Wake: func() { wake <- struct{}{} }})

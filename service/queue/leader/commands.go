@@ -123,6 +123,9 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 	l.View(func(state *ledger.Ledger) {
 		st.Session, st.LastCommand, st.Open = state.Session(from)
 		st.Closed, st.Ready, st.Unacked, st.Consumers = state.Closed(), state.Ready(), state.Unacked(), int64(state.Consumers())
+		if op == rpc.OpClose || op == rpc.OpStatus {
+			st.Removed = state.Delayed() + state.Blocked()
+		}
 	})
 	return st.Append(nil), nil
 }

@@ -144,13 +144,18 @@ func (l *Leadership) awaitAncestors(limits *options.Queue, next, end int64) (bel
 func (l *Leadership) consultAncestors(x *admitCommands, ancestors []int32) error {
 	var q rpc.Question
 	var keyed, identified []*ledger.Admission
+	var keepsBelow int64
+	l.View(func(state *ledger.Ledger) { keepsBelow = state.KeepsBelow() })
 	for i := range x.commands {
+		end := x.commands[i].First
 		for k := range x.commands[i].Admitted {
 			a := &x.commands[i].Admitted[k]
+			offset := end
+			end += int64(a.N)
 			if a.Key != 0 {
 				q.Keys, keyed = append(q.Keys, a.Key), append(keyed, a)
 			}
-			if a.ID != (ledger.ID{}) {
+			if a.ID != (ledger.ID{}) && offset >= keepsBelow {
 				q.IDs, identified = append(q.IDs, rpc.TimedID{ID: a.ID, At: a.At}), append(identified, a)
 			}
 		}

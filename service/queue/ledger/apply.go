@@ -344,7 +344,7 @@ func (l *Ledger) admit(list []Admission) {
 			if l.pending() >= l.pendingLimit {
 				return
 			}
-			if a.ID != (ID{}) && l.IsDuplicate(a.ID, a.At) {
+			if a.ID != (ID{}) && l.KeepsBelow() == 0 && l.IsDuplicate(a.ID, a.At) {
 				l.next++
 				l.removed++
 				l.addDropped(ReasonDuplicate, 1)

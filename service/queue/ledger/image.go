@@ -58,6 +58,7 @@ type Image struct {
 // header has the fields of an image that do not belong to one record.
 type header struct {
 	next, redeliveredBelow, purged int64
+	keepsBelow                     int64
 	needsAdmission                 bool
 	ttls                           *TTLs
 }
@@ -74,7 +75,7 @@ type imageEntry struct {
 // lock on the ledger.
 func (l *Ledger) Image() *Image {
 	m := &Image{
-		header:  header{l.next, l.redeliveredBelow, l.purged, l.needsAdmission, l.ttls},
+		header:  header{l.next, l.redeliveredBelow, l.purged, l.KeepsBelow(), l.needsAdmission, l.ttls},
 		entries: make([]imageEntry, 0, l.unacked+l.pending()), annotations: map[int64]Annotations{},
 		ids: l.seen.list, unwritten: l.end == 0,
 	}
@@ -119,8 +120,26 @@ func (m *Image) Encode() []byte {
 
 func (w *writer) header(h *header) {
 	w.numbers(uint64(h.next), uint64(h.redeliveredBelow), uint64(h.purged))
-	w.b = append(w.b, flag(h.needsAdmission, 1))
+	w.flagAndOffset(h.needsAdmission, h.keepsBelow)
 	w.ttls(h.ttls)
+}
+
+// flagAndOffset encodes a byte with the flag in bit 0. Bit 1 says that the offset follows, because it is not 0.
+func (w *writer) flagAndOffset(set bool, offset int64) {
+	w.b = append(w.b, flag(set, 1)|flag(offset != 0, 2))
+	if offset != 0 {
+		w.numbers(uint64(offset))
+	}
+}
+
+// flagAndOffset accepts only an offset above the given one.
+func (r *reader) flagAndOffset(above int64) (set bool, offset int64) {
+	flags := r.flags(1 | 2)
+	if flags&2 != 0 {
+		offset = int64(r.number(uint64(r.l.end)))
+		r.must(offset > above)
+	}
+	return flags&1 != 0, offset
 }
 
 func (w *writer) entries(list []imageEntry, annotations map[int64]Annotations) {
@@ -193,7 +212,7 @@ func (r *reader) header() (h header) {
 	h.next = int64(r.number(end))
 	h.redeliveredBelow = int64(r.number(end))
 	h.purged = int64(r.number(end))
-	h.needsAdmission = r.flags(1) == 1
+	h.needsAdmission, h.keepsBelow = r.flagAndOffset(h.next)
 	r.ttls()
 	h.ttls = r.l.ttls
 	return h

@@ -24,7 +24,7 @@ func (l *Ledger) replay(from int64) {
 	})
 	l.removeEntries(gone)
 	l.unsettled.fill(kept)
-	l.seen.forgetFrom(from)
+	l.forgetIDsFrom(from)
 
 	// The relocated head of a key can have older records behind it.
 	slices.SortFunc(gone, byOffset)

@@ -18,6 +18,8 @@ type seenID struct {
 type seen struct {
 	size   int
 	window int64
+	// The records below keepsBelow were stored before a rewind, so the entries cannot tell which were duplicates.
+	keepsBelow int64
 
 	list   []seenID      // by offset; an ID can recur after it has stopped counting
 	first  uint32        // the position of list[0]; positions may wrap around
@@ -52,11 +54,25 @@ func (s *seen) replace(list []seenID) {
 	}
 }
 
-// forgetFrom forgets the records that are about to be admitted again. They would be their own duplicates.
-func (s *seen) forgetFrom(offset int64) {
+// forgetIDsFrom forgets the records that are about to be admitted again, and keeps all stored ones from being dropped.
+// A message that waits could otherwise become the duplicate of one that was acknowledged before it arrived.
+func (l *Ledger) forgetIDsFrom(offset int64) {
+	s := &l.seen
+	s.keepsBelow = l.KeepsBelow()
+	if s.size > 0 && offset < l.next {
+		s.keepsBelow = l.end
+	}
 	if i := slices.IndexFunc(s.list, func(e seenID) bool { return e.offset >= offset }); i >= 0 {
 		s.replace(s.list[:i])
 	}
+}
+
+// KeepsBelow returns the offset below which no record is dropped as a duplicate, or 0 if all of them are admitted.
+func (l *Ledger) KeepsBelow() int64 {
+	if l.seen.keepsBelow <= l.next {
+		return 0
+	}
+	return l.seen.keepsBelow
 }
 
 // counts reports whether an entry makes a duplicate of a message that arrives at the given time.

@@ -172,8 +172,8 @@ func (l *Ledger) close(condition int64) {
 // reused, so a late Settle for an old delivery has no effect (rule Q2).
 func (l *Ledger) restart(start int64) {
 	l.redeliveredBelow = max(l.redeliveredBelow, l.next)
+	l.forgetIDsFrom(start)
 	l.next, l.unacked = start, 0
-	l.seen.forgetFrom(start)
 	l.ready, l.delayed, l.keys = pendingList{}, pendingList{}, keys{}
 	for _, s := range l.sessions {
 		for _, c := range s.sorted() {

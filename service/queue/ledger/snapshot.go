@@ -166,7 +166,7 @@ func (l *Ledger) Snapshot() []byte {
 		w.numbers(uint64(l.copied), uint64(l.admitBelow))
 	}
 	if version >= 7 {
-		w.b = append(w.b, flag(l.independent, 1))
+		w.flagAndOffset(l.independent, l.KeepsBelow())
 		w.numbers(uint64(l.seen.size), uint64(l.seen.window))
 		w.ids(l.seen.list)
 	}
@@ -176,7 +176,7 @@ func (l *Ledger) Snapshot() []byte {
 func (l *Ledger) needsVersion6() bool { return l.paused || l.standby || l.admitBelow > 0 }
 
 func (l *Ledger) needsVersion7() bool {
-	return l.independent || l.seen.size > 0 || l.seen.window > 0 || l.IDs() > 0
+	return l.independent || l.seen.size > 0 || l.seen.window > 0 || l.IDs() > 0 || l.KeepsBelow() > 0
 }
 
 func flag(set bool, bit byte) byte {
@@ -277,7 +277,7 @@ func (l *Ledger) Restore(b []byte) error {
 		r.must(r.l.needsVersion6() || b[0] >= 7)
 	}
 	if b[0] >= 7 {
-		r.l.independent = r.flags(1) == 1
+		r.l.independent, r.l.seen.keepsBelow = r.flagAndOffset(r.l.next)
 		r.l.seen.size, r.l.seen.window = int(r.number(MaxLimit)), int64(r.number(maxDelay))
 		r.l.seen.replace(r.ids())
 		r.must(r.l.needsVersion7())

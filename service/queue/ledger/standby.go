@@ -171,7 +171,7 @@ func (l *Ledger) applyChange(frame []byte) error {
 		l.seen.push(e)
 	}
 	l.copied, l.next, l.ttls = to, h.next, h.ttls
-	l.redeliveredBelow, l.purged = h.redeliveredBelow, h.purged
+	l.redeliveredBelow, l.purged, l.seen.keepsBelow = h.redeliveredBelow, h.purged, h.keepsBelow
 	if h.needsAdmission { // as in any ledger, it is never turned off, and the leader enforces the length
 		l.needsAdmission, l.maxLength = true, -1
 	}

@@ -55,9 +55,11 @@ type Status struct {
 	Ready       int64
 	Unacked     int64
 	Consumers   int64
-	Removed     int64 // messages removed by OpPurge or OpCancelDelayed
-	Refusals    []AttachRefusal
-	Drains      []Drain // absent from the encoding if there are none
+	// Removed counts the messages that OpPurge or OpCancelDelayed has removed. For OpClose and OpStatus, it counts the
+	// waiting messages that are not ready, which a deletion removes too.
+	Removed  int64
+	Refusals []AttachRefusal
+	Drains   []Drain // absent from the encoding if there are none
 }
 
 // Drain is the result of an Attach command with Drain, or of a get. Older leaders report none for a get.

@@ -65,7 +65,7 @@ func (s *Topology) DeleteTopic(
 		if closes {
 			messages, err = s.closeQueue(ctx, topic, ifUnused, ifEmpty)
 		} else {
-			err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Ready }, rpc.OpStatus)
+			err = s.rpc.EachLedger(ctx, topic, func(st rpc.Status) { messages += st.Ready + st.Removed }, rpc.OpStatus)
 		}
 		if err != nil && s.Node.Image().TopicByID(topic.ID) == nil {
 			return 0, refusal.Of(s.Node.Lease.Everywhere(ctx)) // another client or auto-delete has deleted it first
@@ -193,7 +193,7 @@ func (s *Topology) closeQueue(ctx context.Context, t *meta.Topic, ifUnused, ifEm
 	var refused error
 	op := binary.AppendUvarint([]byte{rpc.OpClose}, condition)
 	err = s.rpc.EachLedger(ctx, t, func(st rpc.Status) {
-		messages += st.Ready
+		messages += st.Ready + st.Removed
 		switch {
 		case st.Closed || refused != nil:
 		case ifUnused && st.Consumers > 0:
