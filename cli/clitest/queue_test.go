@@ -86,7 +86,7 @@ func TestQueueCommands(t *testing.T) {
 	c.must("cluster status", "queues 1 ready messages 1")
 	c.must("top --interval 100ms", "jobs 0 0 1 0 0")
 	c.must("topic empty jobs --yes", "deleted") // as a purge does
-	c.fails("topic alter jobs --partitions 3", base.ExitFailed, "keeps the 1 partition that")
+	c.must("queue grow jobs --partitions 3 --dry-run")
 	c.feed("publish --queue jobs", "four\n")
 	c.must("queue purge jobs", "jobs: purged")
 	if _, stdout, stderr := c.run("get jobs"); stdout != "" || !strings.Contains(stderr, "no message that is ready") {

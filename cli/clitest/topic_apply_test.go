@@ -29,7 +29,7 @@ func TestTopicsFromAFile(t *testing.T) {
 			t.Errorf("%s\nexit code %d, want %d and %q\n%s%s", file, got, code, says, stdout, stderr)
 		}
 	}
-	c.must("queue declare jobs")
+	c.must("queue declare jobs --single-active")
 	apply(c.must("topic export", "topics: []"), "", 0, "")
 	apply(declaredTopics, "--dry-run", 0, "orders: would be created: 2 partitions")
 	apply("\ufeff"+strings.ReplaceAll(declaredTopics, "\n", "\r\n"), "", 0, "007: created")

@@ -126,9 +126,13 @@ For a mirror of RabbitMQ, all messages of its queues move back to the source. Th
 
 Examples:
   balsa mirror cancel old`,
-		Flags: base.APIFlags(topicsFlag(), base.YesFlag(), base.OutputFlag()),
+		Flags: base.APIFlags(base.RemovalFlags(topicsFlag())...),
 		Action: func(c *cli.Context) error {
-			return apply(c, api.MirrorCancel, api.MirrorChange{Topics: topicsOf(c)}, "cancelled")
+			with, outcome := api.MirrorChange{Topics: topicsOf(c), DryRun: c.Bool("dry-run")}, "cancelled"
+			if with.DryRun {
+				outcome = "would be cancelled"
+			}
+			return apply(c, api.MirrorCancel, with, outcome)
 		},
 	}
 }

@@ -52,6 +52,9 @@ func bySource(ofKafka cli.ActionFunc, ofRabbitMQ func(*cli.Context, api.NewMove)
 			from = os.Getenv(sourceVariable)
 		}
 		if !api.IsMoveSource(from) {
+			if strings.Contains(from, "@") { // Other errors would repeat the password.
+				return base.Usagef("a source with a login must be a RabbitMQ, in the form amqp://USER:PASSWORD@HOST")
+			}
 			if i := slices.IndexFunc(moveFlags(), func(f cli.Flag) bool { return c.IsSet(f.Names()[0]) }); i >= 0 {
 				return base.Usagef("--%s needs --from amqp://USER:PASSWORD@HOST", moveFlags()[i].Names()[0])
 			}
@@ -180,6 +183,9 @@ func controlMove(action, outcome string) cli.ActionFunc {
 func moveBack(c *cli.Context) error {
 	if topicsOf(c) != "" {
 		return base.Usagef("--topics does not apply to RabbitMQ")
+	}
+	if c.Bool("dry-run") {
+		return showResult(c, &api.MirrorResult{Topics: []string{}}, "would be cancelled", operations.MoveBackEffect)
 	}
 	if ok, err := base.RequireConsent(c, operations.MoveBackEffect); !ok {
 		return err

@@ -258,5 +258,6 @@ func TopicPartition(s string) (topic string, partition int32, err error) {
 // GrowthEffect describes the effect of adding partitions to topics.
 func GrowthEffect(topics string) string {
 	return "more partitions in " + topics + " cannot be undone, and send most keys to another partition: their new " +
-		"records are not ordered after the old ones, and compaction cannot replace or delete the old ones"
+		"records are not ordered after the old ones, except in a queue that orders by key, and compaction cannot " +
+		"replace or delete the old ones"
 }

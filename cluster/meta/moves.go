@@ -28,6 +28,8 @@ type MovedQueue struct {
 	To     string `json:"to"`   // the virtual host in this cluster
 	Name   string `json:"name"`
 	Stream bool   `json:"stream,omitempty"`
+	// Dropped is set if the move no longer takes the queue's messages. Those that it has taken must still move back.
+	Dropped bool `json:"dropped,omitempty"`
 }
 
 // Parameter returns the change that adds the queue to its move.

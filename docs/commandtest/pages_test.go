@@ -73,7 +73,8 @@ var fixtures = map[string]fixture{
 		before: map[string]string{
 			"mirror status old --wait": "balsa consume orders --group billing --brokers old-1:9092",
 			"mirror promote":           "echo 4 | balsa produce orders --brokers old-1:9092",
-			"mirror check rabbit": "balsa queue declare packing --brokers old-1:9092 && " +
+			"mirror check rabbit": "balsa topic delete orders --yes --brokers old-1:9092 && " +
+				"balsa queue declare packing --brokers old-1:9092 && " +
 				"echo tea | balsa publish --queue packing --brokers old-1:9092",
 		},
 		after: []string{

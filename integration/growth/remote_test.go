@@ -8,6 +8,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	"github.com/balsa-broker/balsa/server/servertest"
 )
 
@@ -72,4 +73,15 @@ func TestShortMemoryRefusesAMirrorAndItsReversal(t *testing.T) {
 		return reverse(api.MirrorChange{DryRun: true}) == nil
 	})
 	checkRefusedWhileShort(t, source, func() error { return reverse(api.MirrorChange{}) })
+}
+
+func TestShortMemoryRefusesAMove(t *testing.T) {
+	t.Parallel()
+	source, here := servertest.Start(t, map[string]string{"balsa.http.listen": loopback.Any(t)}), servertest.Start(t, nil)
+	c := connect(t, here)
+	checkRefusedWhileShort(t, here, func() error {
+		move := api.NewMove{From: "amqp://guest:guest@" + source.KafkaAddress(), Management: "http://" + source.HTTPAddress()}
+		_, err := c.api().CreateMove(c.ctx, "old", move)
+		return err
+	})
 }

@@ -46,6 +46,7 @@ func TestEveryRegistryRouteIsClassified(t *testing.T) {
 // sentBy has the creating requests that need more than one plain broker, each with the test that sends it.
 var sentBy = map[string]func(*testing.T){
 	"AlterPartitionAssignments": TestShortMemoryOfAnotherBrokerRefusesMetadata,
+	"PUT /api/moves/{name}":     TestShortMemoryRefusesAMove,
 	"POST /v1/restore":          TestShortMemoryRefusesARestore,
 	"POST /v1/mirrors":          TestShortMemoryRefusesAMirrorAndItsReversal,
 	"POST /v1/mirror-reversal":  TestShortMemoryRefusesAMirrorAndItsReversal,

@@ -210,8 +210,9 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"connection": b.connect("bystander").Name,
 
 		"vhost": "web", "owner": "/", "taker": "web", "role": "readers", "member": "User:ann", "limit": "partitions",
-		"link": "jobs",
+		"link": "jobs", "since": "1h", "from": "amqp://guest@127.0.0.1:1",
 	}
+	b.moveIn("rabbit")
 	b.call("PUT", object{"value": object{"uri": "amqp://"}}, "parameters", "federation-upstream", "/", "jobs")
 	b.call("PUT", object{"limits": object{"max-partitions": 9}}, "vhosts", "web")
 	client := operations.NewClient(b.kafka).API()
@@ -231,7 +232,8 @@ func TestRightsAreThoseOfClients(t *testing.T) {
 		"publish": {"key", "jobs"}, "set-setting": {"name", "log.retention.ms", "value", "5"}, "unset-setting": {"topic", "orders"}, "set-topic-setting": {"value", "5"},
 		"set-quota": {"client", "c"}, "remove-quota": {"client", "c"}, "create-topic": {"topic", "more"},
 		"add-partitions": {"partitions", "3"}, "create-user": {"user", "more", "password", "p"}, "set-password": {"password", "p"}, "add-acl": {"name", "*"},
-		"reassign":     {"to", "1"},
+		"reassign": {"to", "1"}, "grow-queue": {"partitions", "2"},
+		"control-rabbitmq-mirror": {"mirror", "rabbit"}, "delete-rabbitmq-mirror": {"mirror", "rabbit"},
 		"control-link": {"kind", "upstream"}, "delete-link": {"kind", "upstream"},
 		"create-vhost": {"vhost", "more"}, "create-role": {"role", "more"}, "take-share": {"vhost", "web"},
 		"remove-acl": {"permission", "allow", "operation", "describe", "resource", "topic", "name", "orders", "host", "127.0.0.1"},

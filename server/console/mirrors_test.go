@@ -37,6 +37,16 @@ func (b *testBroker) verifiedMirror(name string) string {
 	return v.ID
 }
 
+// moveIn creates a mirror of RabbitMQ with one queue. Another broker stands in for the source.
+func (b *testBroker) moveIn(name string) {
+	b.t.Helper()
+	source := start(b.t)
+	source.call("PUT", object{"durable": true}, "queues", "/", "moved")
+	b.call("PUT", object{
+		"from": "amqp://guest:guest@" + source.server.KafkaAddress(), "management": "http://" + source.server.HTTPAddress(),
+	}, "moves", name)
+}
+
 func TestMirrorIsShownPausedAndFailedOver(t *testing.T) {
 	t.Parallel()
 	b := start(t, "balsa.mirror.dir", "")

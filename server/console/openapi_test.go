@@ -506,9 +506,12 @@ func TestAnswersFitOpenAPI(t *testing.T) {
 	values["vhost"] = "shop"
 	values["broker"], values["connection"] = "1", b.connect("bystander").Name
 	verification := b.verifiedMirror("old")
+	b.moveIn("rabbit")
 	for _, o := range viewOperations() {
 		path := strings.TrimPrefix(o.pattern, "GET ")
-		if o.answers != nil {
+		if strings.HasSuffix(path, "/rabbitmq-mirror") {
+			check("get", path, b.send("GET", path+"?mirror=rabbit", ""), "200")
+		} else if o.answers != nil {
 			check("get", path, b.send("GET", path+required(o.query, values), ""), "200")
 		}
 	}

@@ -191,7 +191,19 @@ func (v *Survey) Changes(img *meta.Image) ([]meta.Parameter, error) {
 	if err == nil && len(changes) == 0 {
 		changes, err = Control(img, v.request.Key, v.request.By, api.ResumeLinks)
 	}
-	return append(changes, replaceMovedQueues(img, v.request.Key, v.Queues)...), err
+
+	// Remember the queues that an earlier selection has filled.
+	queues, selected := slices.Clone(v.Queues), map[meta.QueueName]bool{}
+	for _, q := range queues {
+		selected[meta.QueueName{VHost: q.To, Name: q.Name}] = true
+	}
+	for _, q := range img.Parameters.MovedQueues()[v.request.Key] {
+		if !selected[meta.QueueName{VHost: q.To, Name: q.Name}] && img.Queue(q.To, q.Name) != nil {
+			q.Dropped = true
+			queues = append(queues, q)
+		}
+	}
+	return append(changes, replaceMovedQueues(img, v.request.Key, queues)...), err
 }
 
 // replaceMovedQueues returns the changes after which a move has exactly the given queues.

@@ -77,6 +77,9 @@ func TestMoveKeepsMessagesAsTheyAreAndCanBeUndone(t *testing.T) {
 	here.must("POST"+movePath+"/resume", "")
 	here.awaitReady("packing", 5)
 
+	// A queue that is no longer selected moves back too.
+	here.must("PUT"+movePath, old.source(`, "exclude_queues": "billing"`))
+	here.awaitMove("complete: packing=moved.")
 	here.must("POST"+movePath+"/back", "")
 	old.expect("billing", 0, 3000)
 	old.expect("packing", 0, 5)

@@ -25,11 +25,13 @@ func moveLinkID(key meta.ParameterKey, q meta.MovedQueue) api.LinkID {
 	}
 }
 
-// addMove adds the links of a move. Streams do not move back, because their source has kept its messages.
+// addMove adds the links of a move. Streams do not move back, because their source has kept its messages, and neither
+// do queues that were deleted here.
 func addMove(links plan, img *meta.Image, key meta.ParameterKey, e *entry, queues []meta.MovedQueue) {
 	for _, q := range queues {
 		link := &spec{id: moveLinkID(key, q), standing: e.standing, cluster: img.ClusterName()}
-		if e.Definition != nil && q.Stream && e.Move.Back {
+		back := e.Definition != nil && e.Move.Back
+		if (!back && q.Dropped) || (back && (q.Stream || img.Queue(q.To, q.Name) == nil)) {
 			continue
 		}
 		if e.Definition != nil {

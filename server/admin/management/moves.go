@@ -124,7 +124,11 @@ func (a *handlers) createMove(r *http.Request) (any, error) {
 	// A queue that was refused may have the name of something else here.
 	img := a.Node.Image()
 	v.Queues = slices.DeleteFunc(v.Queues, func(q meta.MovedQueue) bool {
-		return i.report.Refused[refusedKey("queues", q.To, q.Name)] || img.Queue(q.To, q.Name) == nil
+		t, refused := img.Queue(q.To, q.Name), i.report.Refused[refusedKey("queues", q.To, q.Name)]
+		if !refused && (t == nil || t.Queue == nil) {
+			report.NotTaken = append(report.NotTaken, "queues "+q.Name+": no queue or stream of this name was declared")
+		}
+		return refused || t == nil || t.Queue == nil
 	})
 	report.Queues = len(v.Queues)
 	auditSettings(r.Context(), object{"source": v.Source, "queues": len(v.Queues)})
