@@ -126,7 +126,8 @@ func (s *linkSites) medians(loads ...func() (float64, error)) (rates []float64, 
 
 // publish adds messages to the linked queue.
 func (s *linkSites) publish(to linkEnd, messages int) error {
-	_, err := s.bench([]string{to.amqp}, "publish", "-q", linkedQueue, "--queue-type", "quorum", "-n", messages, "-s", 1024)
+	_, err := s.bench([]string{to.amqp}, "publish", "-q", linkedQueue, "--queue-type", "quorum",
+		"-n", messages, "-s", 1024)
 	return err
 }
 
@@ -134,7 +135,8 @@ func (s *linkSites) plainConsumer() (float64, error) {
 	if err := s.publish(s.rabbitFrom, s.messages); err != nil {
 		return 0, err
 	}
-	result, err := s.bench([]string{s.rabbitFrom.amqp}, "deliver", "-q", linkedQueue, "--prefetch", 2000, "-n", s.messages)
+	result, err := s.bench([]string{s.rabbitFrom.amqp}, "deliver", "-q", linkedQueue, "--queue-type", "quorum",
+		"--prefetch", 2000, "-n", s.messages)
 	return result.Rate, err
 }
 

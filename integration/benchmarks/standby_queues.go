@@ -70,6 +70,9 @@ func (r *Run) busyStandbyQueue(primary, standby *harness.Cluster, from string) e
 		if _, err := mirrors.Command(ctx, standby, "mirror", "alter", "primary", pause); err != nil {
 			return err
 		}
+		if _, err := mirrors.Command(ctx, standby, "mirror", "status", "primary", "--wait"); err != nil {
+			return err
+		}
 		rate, lags, err := r.sampleLag(primary, standby, half)
 		if err != nil {
 			return err

@@ -244,12 +244,9 @@ func (l *lane) nextRequest(size int64) *kmsg.FetchRequest {
 	f := l.broker.source.f
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	partitionBytes := max(size/int64(max(len(l.streams), 1)), firstFetchBytes)
 	// A session saves nothing in a bulk lane, where all partitions change, and would take a place in the source's
 	// cache.
-	partitionBytes := int64(firstFetchBytes)
-	if l.isBulk() {
-		partitionBytes = max(size/int64(max(len(l.streams), 1)), firstFetchBytes)
-	}
 	if !l.session.fill(req, l.streams, int32(partitionBytes), !l.isBulk()) {
 		return nil
 	}
