@@ -65,21 +65,21 @@ func (r *Run) busyStandbyQueue(primary, standby *harness.Cluster, from string) e
 		return err
 	}
 
-	// Acknowledgements arrive once in each round, so the lag follows the pause between rounds.
-	for _, pause := range []string{"--config=" + config.MirrorRefresh + "=100", "--unset=" + config.MirrorRefresh} {
-		if _, err := mirrors.Command(ctx, standby, "mirror", "alter", "primary", pause); err != nil {
+	// Acknowledgements arrive once in each round, so the lag follows the pause between rounds. The last is the default.
+	for _, load := range []struct{ rate, pause int }{{half, 100}, {20_000, 100}, {20_000, 5000}} {
+		pause := fmt.Sprint(config.MirrorRefresh, "=", load.pause)
+		_, purged := mirrors.Command(ctx, primary, "queue", "purge", "balsa-bench", "--yes")
+		_, altered := mirrors.Command(ctx, standby, "mirror", "alter", "primary", "--config", pause)
+		_, complete := mirrors.Command(ctx, standby, "mirror", "status", "primary", "--wait")
+		rate, lags, err := r.sampleLag(primary, standby, load.rate)
+		if err := cmp.Or(purged, altered, complete, err); err != nil {
 			return err
 		}
-		if _, err := mirrors.Command(ctx, standby, "mirror", "status", "primary", "--wait"); err != nil {
-			return err
-		}
-		rate, lags, err := r.sampleLag(primary, standby, half)
-		if err != nil {
-			return err
-		}
-		r.atLeast("The primary's rate, "+pause, "messages/s", rate, 0.9*float64(half), nil)
-		r.info("Median lag, "+pause, "s", median(lags), nil)
-		r.atMost("Highest lag, "+pause, "s", percentile(lags, 1), 1, nil)
+
+		title := fmt.Sprintf("%d messages/s, a pause of %d ms: ", load.rate, load.pause)
+		r.atLeast(title+"the primary's rate", "messages/s", rate, 0.9*float64(load.rate), nil)
+		r.info(title+"median lag", "s", median(lags), nil)
+		r.atMost(title+"highest lag", "s", percentile(lags, 1), 1, nil)
 	}
 	return nil
 }
