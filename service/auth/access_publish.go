@@ -24,12 +24,21 @@ type Publisher struct {
 	strict        bool        // only allow rules grant a permission, as for an explanation
 	keys          namePattern // the routing keys that a topic permission allows, if limitsKeys is set
 	limitsKeys    bool
+
+	// With these settings and this metadata version, no rule applies to the client.
+	uncheckedWith *config.Broker
+	uncheckedAt   uint64
 }
 
 // Check reports whether a client may publish a message, and logs a denial. After a denial, refused is the Write
 // permission on the exchange or queue that the client named.
 func (p *Publisher) Check(g *Guard, id Identity, api, vhost string, m *message.Message) (refused Right, ok bool) {
-	if p.needsNoDecision(g, m) || !g.Checks(id) {
+	settings, version := g.o.Config(), g.o.Image().Version
+	if (p.uncheckedWith == settings && p.uncheckedAt == version) || p.needsNoDecision(g, m) {
+		return Right{}, true
+	}
+	if !g.Checks(id) {
+		p.uncheckedWith, p.uncheckedAt = settings, version
 		return Right{}, true
 	}
 	refused, v := p.decide(g, id, vhost, m)
