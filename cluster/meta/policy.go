@@ -142,6 +142,11 @@ func (p *QueuePolicy) CheckLevel(img *Image) error {
 	if values[Deduplication[len("x-"):]] != nil {
 		return img.NeedsLevel(GrowthLevel, "Policies for deduplication")
 	}
+	for name := range values {
+		if arguments["x-"+name].needs == HalfCheck {
+			return img.NeedsLevel(GrowthLevel, "Policies for the checks of half messages")
+		}
+	}
 	if federationIn(values).Key != "" {
 		return img.NeedsLevel(LinksLevel, "Policies for federation")
 	}

@@ -82,9 +82,15 @@ var arguments = map[string]argument{
 	ForwardExchange:            {queue: true, forwarding: true, check: text},
 	ForwardKey:                 {queue: true, forwarding: true, needs: ForwardExchange, check: text},
 	HalfCheck:                  {queue: true, forwarding: true, needs: ForwardExchange, check: text},
-	"x-half-check-after":       {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
-	"x-half-check-interval":    {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis)},
-	"x-half-check-limit":       {queue: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxRetries)},
+	"x-half-check-after": {
+		queue: true, policy: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis),
+	},
+	"x-half-check-interval": {
+		queue: true, policy: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxMillis),
+	},
+	"x-half-check-limit": {
+		queue: true, policy: true, forwarding: true, needs: HalfCheck, check: intRange(1, maxRetries),
+	},
 
 	// Queues had these arguments before they had an effect, so a redeclaration need not repeat them.
 	Deduplication: {queue: true, policy: true, initial: true, check: isBool},

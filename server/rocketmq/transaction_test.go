@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
@@ -115,4 +116,27 @@ func TestRedriveOfAHalfMessage(t *testing.T) {
 	decide(c, "B", wire.SysCommit)
 	awaitLeft("", "no_topic")
 	expectText(t, redrive("orders", ""), "[1 []]")
+}
+
+func TestPolicySetsTheChecksOfAProducerGroup(t *testing.T) {
+	t.Parallel()
+	b := start(t, 1)[0]
+	policy := meta.QueuePolicy{
+		Pattern: "^%HALF%", ApplyTo: "queues",
+		Definition: `{"half-check-after": 1, "half-check-interval": 100, "half-check-limit": 2}`,
+	}
+	testkit.Must(t, policy.Check())
+	b.change(meta.SetPolicy{Name: meta.QueueName{VHost: "/", Name: "checks"}, Policy: policy})
+	c := b.dial()
+	joinProducers(c, "producer")
+	expectCode(t, sendHalf(c, "orders", 0, "A"), wire.Success, "")
+
+	// With the defaults, the message would be given up after almost eight minutes.
+	testkit.Until(t, "the message is given up", func() bool {
+		return b.Services().Node.Image().Queue("/", "%DLQ%%HALF%producers") != nil
+	})
+	for range 2 {
+		expectText(t, c.Await(c.Requests).Text("transactionId"), "A")
+	}
+	expectText(t, len(c.Requests), "0")
 }
