@@ -11,6 +11,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/balsa-broker/balsa/cluster/admin"
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/server/servertest"
@@ -300,4 +301,23 @@ func TestAnotherAddressOfTheSourceKeepsTheSubscription(t *testing.T) {
 	if isSubscribed() {
 		t.Error("the former source still has the shovel's queue")
 	}
+}
+
+// A rewind of the source repeats deliveries, as a lost acknowledgement would.
+func TestShovelBetweenClustersCausesNoDuplicates(t *testing.T) {
+	t.Parallel()
+	here, there := start(t), start(t)
+	there.declare("a", "")
+	retention := map[string]*string{"retention.ms": new("86400000")}
+	testkit.Must(t, there.Services().Node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, "a", retention, false))
+	there.send("", "a", numbered(0, 100)...)
+	here.declare("b", `"x-message-deduplication": true, "x-cache-ttl": 3600000`)
+	here.shovel("src-uri=" + there.uri() + " src-queue=a dest-uri=amqp:// dest-queue=b src-add-deduplication-header=true")
+	here.expect("b", 0, 100)
+
+	there.must("POST /api/queues/VHOST/a/rewind", `{"since": "2001-01-01T00:00:00Z"}`)
+	there.send("", "a", numbered(100, 101)...)
+	here.expect("b", 100, 101)
+	testkit.Until(t, "all messages have moved twice", func() bool { return here.links()[0].Moved >= 201 })
+	here.awaitReady("b", 0)
 }
