@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +16,7 @@ const (
 	RocketMQUnsignedRoutes = "balsa.rocketmq.unsigned.routes.enable"
 
 	rocketMQPullMessages = "balsa.rocketmq.max.pull.messages"
+	rocketMQBrokerName   = "balsa.rocketmq.broker.name"
 )
 
 const (
@@ -24,6 +26,7 @@ const (
 
 // RocketMQClients holds the settings that determine how RocketMQ clients are served. They change only with a restart.
 type RocketMQClients struct {
+	BrokerName      string          // the name under which consumers see every partition
 	DelayLevels     []time.Duration // at least one
 	DelayLevelsText string          // in RocketMQ's syntax
 	UnsignedRoutes  bool
@@ -36,6 +39,7 @@ func (b *Broker) RocketMQClients() RocketMQClients {
 	return RocketMQClients{
 		DelayLevels: levels, DelayLevelsText: strings.Join(splitDelayLevels(b.v[RocketMQDelayLevels]), " "),
 		UnsignedRoutes: b.v.bool(RocketMQUnsignedRoutes), MaxPullMessages: b.v.long(rocketMQPullMessages),
+		BrokerName: b.v[rocketMQBrokerName],
 	}
 }
 
@@ -67,4 +71,17 @@ func delayLevels() (func(string) error, string) {
 		_, err := parseDelayLevels(v)
 		return err
 	}, "delays in s, m, h or d, separated by spaces or commas"
+}
+
+// brokerNames has no separator of RocketMQ's handles and properties, and leaves room for a broker's ID.
+var brokerNames = regexp.MustCompile(`^[\w.@-]{1,100}$`)
+
+func brokerName() (func(string) error, string) {
+	const form = "1 to 100 letters, digits and the characters . _ - @"
+	return func(v string) error {
+		if !brokerNames.MatchString(v) {
+			return errors.New("must have " + form)
+		}
+		return nil
+	}, form
 }

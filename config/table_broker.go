@@ -84,6 +84,9 @@ var brokerSettings = []*Setting{
 		"The address of the gateway port that RocketMQ clients are given, one for each listener in "+
 			"balsa.rocketmq.listen. Defaults to the listener's host, or to the advertised Kafka host if the listener "+
 			"has a wildcard address.").with(advertisedHosts()),
+	brokerRow(rocketMQBrokerName, String, ReadOnly, "balsa",
+		"The broker name of all queues for RocketMQ's consumers, like RocketMQ's brokerName. Offsets that clients "+
+			"store themselves depend on it. Use the same value on all brokers.").with(brokerName()),
 	brokerRow(RocketMQDelayLevels, String, ReadOnly, "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h",
 		"The delays of the levels that RocketMQ clients use for delayed messages and retries, like RocketMQ's "+
 			"messageDelayLevel. Use the same value on all brokers.").with(delayLevels()),

@@ -150,7 +150,7 @@ func (s *Server) consumeDirectly(r *request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	return s.askMember(r, body, wire.Text("msgId", id), wire.Text("brokerName", brokerName))
+	return s.askMember(r, body, wire.Text("msgId", id), wire.Text("brokerName", s.settings.BrokerName))
 }
 
 // askMember passes a request on to the member of a group that it names. The request's other fields are left out,

@@ -13,7 +13,7 @@ import (
 )
 
 // The files admin_*.go serve mqadmin and the administrative clients. These send most requests to every broker and join
-// the responses. Each request is therefore repeatable, covers the whole cluster, and names all queues by brokerName.
+// the responses. Each request is therefore repeatable, covers the whole cluster, and gives all queues one broker name.
 
 // clusterInfo serves GetClusterInfo. Like the route of the cluster's name, it needs no permission.
 func (s *Server) clusterInfo(r *request) (reply, error) {
@@ -62,10 +62,10 @@ func (s *Server) ownName(r *request) string {
 	route := s.brokersFor(r.ctx, r.conn)
 	for _, g := range s.o.Gateways {
 		if len(route) > 0 && route[0].Address == r.conn.nc.View.Address(g.Address) {
-			return brokerName
+			return s.settings.BrokerName
 		}
 	}
-	return fmt.Sprint(brokerName, "-", s.node.Self())
+	return fmt.Sprint(s.settings.BrokerName, "-", s.node.Self())
 }
 
 // nameServerSetting serves PutKVConfig, GetKVConfig and DeleteKVConfig. mqadmin uses them to keep the broker names of

@@ -77,7 +77,7 @@ func (s *Server) progressOf(r *request, group string, names []string) (p progres
 		if t == nil || !s.guard.Permits(r.identity, r.onTopic(opDescribe, name)) {
 			continue
 		}
-		rows, err := queueTable(r.ctx, name, len(t.Partitions),
+		rows, err := s.queueTable(r.ctx, name, len(t.Partitions),
 			func(ctx context.Context, partition int32) (any, error) {
 				return s.queueProgress(ctx, t, partition, committed[name][partition])
 			})

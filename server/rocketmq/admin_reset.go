@@ -68,7 +68,8 @@ func (s *Server) commitReset(r *request, call *resetCall, only, exact int64) err
 		return refuse(wire.SubscriptionGroupNotExist,
 			"the group %q does not exist; check its name, or create it with updateSubGroup", group)
 	}
-	table, err := queueTable(r.ctx, name, len(t.Partitions), func(ctx context.Context, partition int32) (any, error) {
+	queues := len(t.Partitions)
+	table, err := s.queueTable(r.ctx, name, queues, func(ctx context.Context, partition int32) (any, error) {
 		key := meta.PartitionKey{Topic: t.ID, Partition: partition}
 		switch {
 		case only >= 0 && only != int64(partition):

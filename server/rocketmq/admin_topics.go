@@ -169,7 +169,7 @@ func (s *Server) topicNames(r *request) []string {
 }
 
 // queueTable returns an object with one member for each queue of a topic, whose value the function describe returns.
-func queueTable(
+func (s *Server) queueTable(
 	ctx context.Context, name string, queues int, describe func(ctx context.Context, partition int32) (any, error),
 ) (wire.Object, error) {
 	table := make(wire.Object, queues)
@@ -177,7 +177,7 @@ func queueTable(
 	all.SetLimit(partitionsAtOnce)
 	for i := range int32(queues) {
 		all.Go(func() (err error) {
-			table[i].Key = wire.MessageQueue{BrokerName: brokerName, QueueID: i, Topic: name}
+			table[i].Key = wire.MessageQueue{BrokerName: s.settings.BrokerName, QueueID: i, Topic: name}
 			table[i].Value, err = describe(ctx, i)
 			return err
 		})
@@ -197,7 +197,7 @@ func (s *Server) topicStats(r *request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
-	table, err := queueTable(r.ctx, name, queues, func(ctx context.Context, partition int32) (any, error) {
+	table, err := s.queueTable(r.ctx, name, queues, func(ctx context.Context, partition int32) (any, error) {
 		if t == nil {
 			return map[string]int64{"minOffset": 0, "maxOffset": 0, "lastUpdateTimestamp": 0}, nil
 		}

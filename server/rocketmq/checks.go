@@ -122,7 +122,7 @@ func (s *Server) startChecker(group string) context.CancelFunc {
 func (c *conn) askForDecision(m *wire.Message) bool {
 	id := m.Properties.Text(wire.PropertyID)
 	return c.notify(wire.CheckTransactionState, m.Append(nil),
-		wire.Text("topic", m.Topic), wire.Text("bname", brokerName),
+		wire.Text("topic", m.Topic), wire.Text("bname", c.s.settings.BrokerName),
 		wire.Text("msgId", id), wire.Text("transactionId", id),
 		wire.Text("offsetMsgId", wire.MessageID(m.StoreHost, m.Position)),
 		wire.Int("commitLogOffset", m.Position), wire.Int("tranStateTableOffset", m.Offset),

@@ -150,7 +150,7 @@ func (s *Server) placeDelayed(r *request, m *send, t *meta.Topic, delay *delayPr
 	}
 
 	handle := wire.RecallHandle{
-		Topic: m.topic, Broker: brokerName, Due: due, ID: m.messages[0].Properties.Text(wire.PropertyID),
+		Topic: m.topic, Broker: s.settings.BrokerName, Due: due, ID: m.messages[0].Properties.Text(wire.PropertyID),
 	}
 	receipt := r.receipt(func(at wire.Position, offset int64, err error) {
 		switch {

@@ -19,8 +19,6 @@ import (
 )
 
 const (
-	// brokerName is the name under which consumers see every partition. Other names only accept sends.
-	brokerName = "balsa"
 	// defaultQueues is the most partitions that a send can ask for when it creates a topic.
 	defaultQueues = 8
 
@@ -94,8 +92,8 @@ func (s *Server) gatewayAddress(nc *listener.Conn) netip.AddrPort {
 	return local
 }
 
-// brokersFor returns the names and addresses of the brokers that a client should use. The first is brokerName. It is
-// empty if no live broker has the client's listener.
+// brokersFor returns the names and addresses of the brokers that a client should use. Consumers see every partition
+// under the first name, and the others only accept sends. The list is empty if no live broker has the client's listener.
 func (s *Server) brokersFor(ctx context.Context, c *conn) []wire.RouteBroker {
 	type candidate struct {
 		id      int32
@@ -125,10 +123,10 @@ func (s *Server) brokersFor(ctx context.Context, c *conn) []wire.RouteBroker {
 	chosen := slices.MaxFunc(all, func(a, b candidate) int {
 		return cmp.Compare(weight(c.remote.Addr(), a.id), weight(c.remote.Addr(), b.id))
 	})
-	brokers := []wire.RouteBroker{{Name: brokerName, Address: c.nc.View.Address(chosen.address)}}
+	brokers := []wire.RouteBroker{{Name: s.settings.BrokerName, Address: c.nc.View.Address(chosen.address)}}
 	for _, b := range all {
 		if b != chosen {
-			name := brokerName + "-" + strconv.Itoa(int(b.id))
+			name := s.settings.BrokerName + "-" + strconv.Itoa(int(b.id))
 			brokers = append(brokers, wire.RouteBroker{Name: name, Address: c.nc.View.Address(b.address)})
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -164,4 +165,15 @@ func TestMembersAreTheUnionOfAllBrokers(t *testing.T) {
 	both[0].Must(wire.UnregisterClient, nil, group)
 	notified()
 	awaitMembers("a", "b")
+}
+
+func TestBrokerNameIsASetting(t *testing.T) {
+	t.Parallel()
+	c := start(t, 2, "balsa.rocketmq.broker.name=east@shop")[0].dial()
+	c.Send("orders", 0, "tea")
+	names := awaitRouteOfSize(t, c, "orders", 2).QueueDatas
+	if names[0].BrokerName != "east@shop" || !strings.HasPrefix(names[1].BrokerName, "east@shop-") {
+		t.Errorf("the route has %+v", names)
+	}
+	expectBody(t, c.Must(wire.GetTopicStats, nil, wire.Text("topic", "orders")), `"brokerName":"east@shop"`)
 }
