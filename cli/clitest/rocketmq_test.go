@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/balsa-broker/balsa/cli/base"
@@ -26,4 +27,24 @@ func TestCommandsRefuseWhatBelongsToRocketMQClients(t *testing.T) {
 		rocketmqtest.QueueFields("g", "orders", 0, wire.Int("commitOffset", 0))...)
 	client.Join("member", "g", wire.Subscription{Topic: "orders"})
 	c.fails("group delete-offsets g --topic orders", base.ExitFailed, "orders: ")
+}
+
+func TestEachKeyOfARocketMQMessageIsFound(t *testing.T) {
+	t.Parallel()
+	nameServer := loopback.Fixed(t)
+	address, _ := runBroker(t, map[string]string{
+		"balsa.rocketmq.listen": "PLAINTEXT://" + nameServer, "balsa.rocketmq.gateway.port": "0",
+	})
+	c := commands{t, address}
+	c.must("topic create orders -p 1")
+	client := rocketmqtest.Dial(t, nameServer)
+	client.Send("orders", 0, "tea", "KEYS", "k1 k2")
+	client.Send("orders", 0, "salt", "KEYS", "k22")
+	c.feed("produce orders --key-separator :", "k1 k2:milk\n") // A Kafka key is one value.
+
+	for _, line := range []string{"consume orders --key k2", "queue find orders --key k2"} {
+		if out := c.must(line, "tea"); strings.Contains(out, "salt") || strings.Contains(out, "milk") {
+			t.Errorf("balsa %s finds too much:\n%s", line, out)
+		}
+	}
 }

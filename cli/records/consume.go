@@ -21,6 +21,7 @@ import (
 	"github.com/balsa-broker/balsa/cli/recordio"
 	"github.com/balsa-broker/balsa/client/operations"
 	"github.com/balsa-broker/balsa/internal/humanize"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 func ConsumeCommand() *cli.Command {
@@ -349,5 +350,9 @@ func hasKey(decoder *recordio.Decoder, r *kgo.Record, key []byte) bool {
 			return true
 		}
 	}
-	return bytes.Equal(decoded.Or(r.Key), key)
+	var firstHeader string
+	if len(r.Headers) > 0 {
+		firstHeader = r.Headers[0].Key
+	}
+	return message.HasKey(decoded.Or(r.Key), firstHeader, key)
 }

@@ -89,10 +89,22 @@ func (s *Selection) compile() (x *selector, err error) {
 
 // matchesRecord checks the conditions that do not need the parsed message.
 func (x *selector) matchesRecord(r *record.Record) bool {
-	if x.Key != nil && (r.Key == nil || !bytes.Equal(x.Key, r.Key)) {
+	if x.Key != nil && !hasKey(r, x.Key) {
 		return false
 	}
 	return (x.Since == 0 || r.Timestamp >= x.Since) && (x.Until == 0 || r.Timestamp < x.Until)
+}
+
+func hasKey(r *record.Record, wanted []byte) bool {
+	if !bytes.Contains(r.Key, wanted) {
+		return false
+	}
+	var first []byte
+	r.Headers(func(h record.Header) bool {
+		first = h.Key
+		return false
+	})
+	return message.HasKey(r.Key, string(first), wanted)
 }
 
 func (x *selector) matches(m *message.Message) bool {

@@ -28,3 +28,19 @@ func (m *Message) DeduplicationID(orMessageID bool) string {
 	}
 	return id
 }
+
+// HeaderRocketMQ is the first header of a record that a RocketMQ client has sent.
+const HeaderRocketMQ = "rocketmq"
+
+// HasKey reports whether a search for a key finds a record with the given key and name of the first header. A RocketMQ
+// client joins the keys of a message with spaces, and each of them counts.
+func HasKey(key []byte, firstHeader string, wanted []byte) bool {
+	if firstHeader == HeaderRocketMQ && len(wanted) > 0 {
+		for word := range bytes.SplitSeq(key, []byte(" ")) {
+			if bytes.Equal(word, wanted) {
+				return true
+			}
+		}
+	}
+	return key != nil && bytes.Equal(key, wanted)
+}

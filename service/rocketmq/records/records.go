@@ -30,7 +30,7 @@ import (
 
 // Names of record headers.
 const (
-	HeaderOrigin = "rocketmq"
+	HeaderOrigin = message.HeaderRocketMQ
 	HeaderID     = "message_id"
 	headerAMQP   = "amqp"
 )
