@@ -26,7 +26,8 @@ func Command() *cli.Command {
 cluster at --brokers. Its topics are read-only until they are promoted. To migrate, run check, create, verify and
 promote in this order. For a standby cluster, leave the mirror running until you need failover or reverse.
 
-A mirror of RabbitMQ moves the messages of its queues. Run check, create, status --wait and delete; cancel moves them back.`,
+A mirror of RabbitMQ moves the messages of its queues. Run check, create, status --wait and delete.
+Cancel moves them back.`,
 		Subcommands: []*cli.Command{
 			checkCommand(), createCommand(), listCommand(), statusCommand(), verifyCommand(), promoteCommand(),
 			cancelCommand(), failoverCommand(), reverseCommand(), resetCommand(), rescueCommand(), alterCommand(),

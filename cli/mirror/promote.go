@@ -122,7 +122,7 @@ func cancelCommand() *cli.Command {
 		Name: "cancel", Usage: "cancel a promotion or reversal that is still waiting", ArgsUsage: "MIRROR",
 		Description: `The mirror continues to copy. Topics that have become writable stay so.
 
-For a mirror of RabbitMQ, all messages of its queues move back to the source. That asks for confirmation, or needs --yes.
+For a mirror of RabbitMQ, all messages of its queues move back to the source. That needs confirmation, or --yes.
 
 Examples:
   balsa mirror cancel old`,

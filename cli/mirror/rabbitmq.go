@@ -23,7 +23,7 @@ import (
 const sourceVariable = "BALSA_MIRROR_FROM"
 
 // rabbitMQHelp is a paragraph in the help of the commands that name a source.
-const rabbitMQHelp = `With --from amqp://USER:PASSWORD@HOST, the source is a RabbitMQ, and the user needs the tag administrator.
+const rabbitMQHelp = `With --from amqp://USER:PASSWORD@HOST, the source is a RabbitMQ, and the user its administrator.
 Its definitions are imported, and the messages of its queues are moved, so they leave the source. The variable
 ` + sourceVariable + ` can hold that URI instead.`
 
@@ -39,7 +39,8 @@ var (
 		}
 	}
 	kafkaFlags = []string{
-		"topics", "exclude-topics", "groups", "exclude-groups", "user-prefix", "replication-factor", "throttle", "config",
+		"topics", "exclude-topics", "groups", "exclude-groups", "user-prefix", "replication-factor", "throttle",
+		"config",
 		"accept",
 	}
 )
@@ -127,7 +128,8 @@ func createMove(c *cli.Context, m api.NewMove) error {
 		m.Consent = c.Bool("yes")
 		report, err := client.CreateMove(c.Context, name, m)
 		if refusal, ok := errors.AsType[*api.Error](err); ok && refusal.Status == http.StatusConflict {
-			reason, _, _ := strings.Cut(strings.TrimPrefix(refusal.Reason, "nothing was changed, because "), ". To accept")
+			reason := strings.TrimPrefix(refusal.Reason, "nothing was changed, because ")
+			reason, _, _ = strings.Cut(reason, ". To accept")
 			if m.Consent, err = base.RequireConsent(c, reason); !m.Consent {
 				return err
 			}
@@ -165,7 +167,8 @@ func showReport(c *cli.Context, r *api.MoveReport, summary string) error {
 		return err
 	})
 	if err == nil && len(r.NotTaken) > 0 {
-		err = base.Errorf(base.ExitUnhealthy, "%s cannot be carried over", humanize.Plural(len(r.NotTaken), "definition"))
+		err = base.Errorf(base.ExitUnhealthy, "%s cannot be carried over",
+			humanize.Plural(len(r.NotTaken), "definition"))
 	}
 	return err
 }
@@ -194,7 +197,9 @@ func moveBack(c *cli.Context) error {
 }
 
 func deleteMove(c *cli.Context) error {
-	m, err := base.CallAPI(c, func(client api.Client) (*api.Move, error) { return client.Move(c.Context, c.Args().First()) })
+	m, err := base.CallAPI(c, func(client api.Client) (*api.Move, error) {
+		return client.Move(c.Context, c.Args().First())
+	})
 	switch {
 	case err != nil:
 		return classify(err)

@@ -72,7 +72,8 @@ func awaitMove(c *cli.Context, client api.Client, finished func(*api.Move) bool)
 			continue
 		}
 		if c.Context.Err() != nil {
-			return last, fmt.Errorf("%w, but the brokers continue; see %s", context.Cause(c.Context), suggest(c, "status"))
+			return last, fmt.Errorf("%w, but the brokers continue; see %s",
+				context.Cause(c.Context), suggest(c, "status"))
 		}
 		return last, base.Errorf(base.ExitUnhealthy, "not finished after %s, but the brokers continue; see %s",
 			c.Duration("timeout"), suggest(c, "status"))
@@ -99,7 +100,7 @@ func printMove(w io.Writer, m *api.Move) error {
 	}
 	for _, client := range m.Clients {
 		clients = append(clients,
-			[]string{client.Name, client.VHost, strconv.FormatInt(client.Published, 10), strconv.Itoa(client.Consumers)})
+			[]string{client.Name, client.VHost, fmt.Sprint(client.Published), fmt.Sprint(client.Consumers)})
 	}
 	return errors.Join(
 		printRows(w, []string{"QUEUE", "VHOST", "STATE", "MOVED", "LEFT", "ARRIVING", "CONSUMERS", "REASON"}, queues),

@@ -74,7 +74,7 @@ func statusCommand() *cli.Command {
 which all records and group offsets of the source are here, except for what is listed as not copied. A group may move
 to this cluster when its state is ready.
 
-For a mirror of RabbitMQ, it shows the queues and the clients that the source still has. --wait ends, and --check passes,
+For a mirror of RabbitMQ, it shows the queues and clients that the source still has. --wait ends, and --check passes,
 when the source can be turned off.
 
 Examples:

@@ -13,7 +13,7 @@ import (
 func queueGrowCommand() *cli.Command {
 	return &cli.Command{
 		Name: "grow", Usage: "add partitions to a queue, to spread it over more brokers", ArgsUsage: "QUEUE",
-		Description: `Publishers and consumers stay connected. Partitions cannot be removed. Messages are ordered only within a
+		Description: `Clients stay connected. Partitions cannot be removed. Messages are ordered only within a
 partition, or by their keys with x-order-by-key. A queue that orders by key or drops duplicates grows only to a multiple
 of its partitions.
 

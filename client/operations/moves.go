@@ -45,7 +45,7 @@ func MoveContents(r *api.MoveReport) string {
 }
 
 // MoveBackEffect describes the reversal of a move.
-const MoveBackEffect = "all messages in the mirror's queues move to the source, including those that were published here"
+const MoveBackEffect = "all messages in the mirror's queues move to the source, including those published here"
 
 // MoveDeletionEffect describes the deletion of a move that is not complete.
 const MoveDeletionEffect = "the mirror is not complete, so messages stay where they are now"

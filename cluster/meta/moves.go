@@ -1,6 +1,6 @@
 package meta
 
-// A move takes the queues of a RabbitMQ into this cluster, with one link for each. Its definition is a runtime parameter
+// A move takes the queues of a RabbitMQ into this cluster, with one link for each. Its definition is a parameter
 // in the home of its owner, and has a LinkState like that of a shovel.
 
 import (

@@ -41,7 +41,7 @@ func (q *Queue) OrdersByKey() bool { return q != nil && q.Arguments["x-order-by-
 // for a partition with which the queue was declared.
 //
 // A queue whose keys matter grows only to multiples, so every earlier count divides the present one. The result also
-// covers the divisors that were skipped. All ancestors are below p, so partitions never wait for each other in a circle.
+// covers the divisors that were skipped. All ancestors are below p, so partitions never wait in a circle.
 func (t *Topic) Ancestors(p int32) (list []int32) {
 	count, declared := int32(len(t.Partitions)), t.Queue.Partitions()
 	for earlier := declared; earlier <= p; earlier += declared {

@@ -14,8 +14,8 @@ var (
 	digestKey = append(make([]byte, 8), "Digest"...)
 )
 
-// checksum detects flipped bits and stale pages. It adds up the hashes of all keys and values, so a transaction needs to
-// hash only what it changes.
+// checksum detects flipped bits and stale pages. It adds up the hashes of all keys and values, so a transaction needs
+// to hash only what it changes.
 //
 // The sum alone is too weak, because the FNV hashes of values that differ in their last byte often cancel. It remains
 // because a broker can be downgraded to a release that requires it. Such a release takes the digest for a vote of

@@ -262,12 +262,13 @@ func TestTornTransaction(t *testing.T) {
 	}
 }
 
-// A stale page can hold older terms of two replicas. Their FNV hashes then differ by small multiples of one prime, which
-// cancel in a sum about once in a hundred times.
+// A stale page can hold older terms of two replicas. Their FNV hashes then differ by small multiples of one prime,
+// which cancel in a sum about once in a hundred times.
 func TestTermsWhoseHashesCancelAreDamage(t *testing.T) {
 	file, _ := votedFile(t, 2)
 	entry := func(id, term uint64) (key, value []byte) {
-		return append(binary.BigEndian.AppendUint64(nil, id), keyCurrentTerm...), binary.BigEndian.AppendUint64(nil, term)
+		return append(binary.BigEndian.AppendUint64(nil, id), keyCurrentTerm...),
+			binary.BigEndian.AppendUint64(nil, term)
 	}
 	sum := func(first, second uint64) uint64 { return hash(entry(1, first)) + hash(entry(2, second)) }
 
@@ -282,7 +283,8 @@ func TestTermsWhoseHashesCancelAreDamage(t *testing.T) {
 			s, err := reopen(t, filepath.Join(t.TempDir(), "votes"), changed)
 			if !errors.Is(err, ErrDamaged) {
 				_ = s.Close()
-				t.Fatalf("the terms 2 and 2 became %d and %d, and Open returned %v instead of ErrDamaged", first, second, err)
+				t.Fatalf("the terms 2 and 2 became %d and %d, and Open returned %v instead of ErrDamaged",
+					first, second, err)
 			}
 			tried++
 		}

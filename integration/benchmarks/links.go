@@ -83,7 +83,8 @@ func compareLinks(r *Run, distance *emulate.Distance) error {
 		*end = linkEnd{c.Nodes[0].KafkaAddr, c.Nodes[0].HTTPAddr}
 	}
 
-	near, err := s.medians(s.plainConsumer, s.move, s.shovel(s.rabbitFrom, s.rabbitTo), s.shovel(s.balsaFrom, s.balsaTo))
+	theirs, ours := s.shovel(s.rabbitFrom, s.rabbitTo), s.shovel(s.balsaFrom, s.balsaTo)
+	near, err := s.medians(s.plainConsumer, s.move, theirs, ours)
 	if err != nil {
 		return err
 	}
@@ -97,7 +98,7 @@ func compareLinks(r *Run, distance *emulate.Distance) error {
 		return err
 	}
 	distance.Set(farAway, 0)
-	far, err := s.medians(s.shovel(s.rabbitFrom, s.rabbitTo), s.shovel(s.balsaFrom, s.balsaTo))
+	far, err := s.medians(theirs, ours)
 	if err != nil {
 		return err
 	}
@@ -151,7 +152,9 @@ func (s *linkSites) shovel(from, to linkEnd) func() (float64, error) {
 		"src-uri": from.uri(), "src-queue": linkedQueue, "dest-uri": "amqp://", "dest-queue": linkedQueue,
 		"ack-mode": "on-confirm", "src-prefetch-count": 4000,
 	}}
-	return func() (float64, error) { return s.transfer(from, to, "/api/parameters/shovel/%2F/measured", definition) }
+	return func() (float64, error) {
+		return s.transfer(from, to, "/api/parameters/shovel/%2F/measured", definition)
+	}
 }
 
 // transfer fills the source, and returns the rate of the link that a resource of the destination's API defines.

@@ -119,13 +119,15 @@ func (r *Run) idleStandbyQueues(primary, standby *harness.Cluster) error {
 		}
 	}
 	client := api.Client{Root: "http://" + primary.Nodes[0].HTTPAddr}
-	if _, err := client.Do(ctx, http.MethodPost, "/api/definitions", map[string]any{"queues": queues}, nil); err != nil {
+	_, err := client.Do(ctx, http.MethodPost, "/api/definitions", map[string]any{"queues": queues}, nil)
+	if err != nil {
 		return err
 	}
 	if _, err := r.bench(primary.Bootstrap(), "publish", publish...); err != nil {
 		return err
 	}
-	if _, err := mirrors.Command(ctx, standby, "mirror", "status", "primary", "--wait", "--timeout", "10m"); err != nil {
+	_, err = mirrors.Command(ctx, standby, "mirror", "status", "primary", "--wait", "--timeout", "10m")
+	if err != nil {
 		return err
 	}
 
@@ -143,10 +145,11 @@ func (r *Run) idleStandbyQueues(primary, standby *harness.Cluster) error {
 
 	primary.Close()
 	began := time.Now()
-	if _, err := mirrors.Command(ctx, standby, "mirror", "failover", "primary", "--yes", "--timeout", "5m"); err != nil {
+	_, err = mirrors.Command(ctx, standby, "mirror", "failover", "primary", "--yes", "--timeout", "5m")
+	if err != nil {
 		return err
 	}
 	r.atMost(title+", failover", "s", time.Since(began).Seconds(), 10, nil)
-	_, err := r.bench(standby.Bootstrap(), "deliver", "-q", "q0", "-n", 1)
+	_, err = r.bench(standby.Bootstrap(), "deliver", "-q", "q0", "-n", 1)
 	return err
 }

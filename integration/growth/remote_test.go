@@ -77,10 +77,13 @@ func TestShortMemoryRefusesAMirrorAndItsReversal(t *testing.T) {
 
 func TestShortMemoryRefusesAMove(t *testing.T) {
 	t.Parallel()
-	source, here := servertest.Start(t, map[string]string{"balsa.http.listen": loopback.Any(t)}), servertest.Start(t, nil)
+	source := servertest.Start(t, map[string]string{"balsa.http.listen": loopback.Any(t)})
+	here := servertest.Start(t, nil)
 	c := connect(t, here)
 	checkRefusedWhileShort(t, here, func() error {
-		move := api.NewMove{From: "amqp://guest:guest@" + source.KafkaAddress(), Management: "http://" + source.HTTPAddress()}
+		move := api.NewMove{
+			From: "amqp://guest:guest@" + source.KafkaAddress(), Management: "http://" + source.HTTPAddress(),
+		}
 		_, err := c.api().CreateMove(c.ctx, "old", move)
 		return err
 	})

@@ -82,7 +82,8 @@ func (n *numbers) publish(ctx context.Context, address string, count int) error 
 		}
 		if i < count {
 			binary.BigEndian.PutUint64(body, uint64(first+i))
-			_, _ = client.Publish("amq.direct", fmt.Sprint("q", (first+i)%n.queues), true, properties, body) // see Ended
+			key := fmt.Sprint("q", (first+i)%n.queues)
+			_, _ = client.Publish("amq.direct", key, true, properties, body) // see Ended
 		}
 	}
 	return nil
@@ -129,7 +130,8 @@ func lengthOf(t testing.TB, address, queue string) int {
 	client, err := connect(t.Context(), address, amqpclient.Options{})
 	testkit.Must(t, err)
 	defer func() { _ = client.Close(t.Context()) }()
-	q, err := amqpclient.Call[*wire.QueueDeclareOk](t.Context(), client, &wire.QueueDeclare{Queue: queue, Passive: true})
+	passive := &wire.QueueDeclare{Queue: queue, Passive: true}
+	q, err := amqpclient.Call[*wire.QueueDeclareOk](t.Context(), client, passive)
 	testkit.Must(t, err)
 	return int(q.MessageCount)
 }
@@ -222,7 +224,9 @@ func sourceFlags(rabbit *peers.RabbitMQ) string {
 
 // TestMove follows the manual's steps, while a publisher runs and brokers on both sides are killed.
 func TestMove(t *testing.T) {
-	rabbit, err := peers.NewRabbitMQ(t.Context(), peers.RabbitMQOptions{Dir: t.TempDir(), Nodes: *moveNodes, Management: true})
+	rabbit, err := peers.NewRabbitMQ(t.Context(), peers.RabbitMQOptions{
+		Dir: t.TempDir(), Nodes: *moveNodes, Management: true,
+	})
 	skipIfUnavailable(t, err)
 	t.Cleanup(rabbit.Close)
 	own := harness.StartForTest(t, harness.Options{Nodes: 3})
@@ -280,7 +284,8 @@ func TestMove(t *testing.T) {
 // TestMoveOfStreamsClientsAndLinks covers what only a real RabbitMQ can say about itself.
 func TestMoveOfStreamsClientsAndLinks(t *testing.T) {
 	rabbit, err := peers.NewRabbitMQ(t.Context(), peers.RabbitMQOptions{
-		Dir: t.TempDir(), Nodes: 1, Management: true, Plugins: []string{"rabbitmq_federation", "rabbitmq_random_exchange"},
+		Dir: t.TempDir(), Nodes: 1, Management: true,
+		Plugins: []string{"rabbitmq_federation", "rabbitmq_random_exchange"},
 	})
 	skipIfUnavailable(t, err)
 	t.Cleanup(rabbit.Close)
@@ -291,7 +296,8 @@ func TestMoveOfStreamsClientsAndLinks(t *testing.T) {
 	old.request(t, http.MethodPut, "queues/%2F/jobs", `{"durable": true, "arguments": {"x-max-priority": 9}}`)
 	old.request(t, http.MethodPut, "exchanges/%2F/dice", `{"type": "x-random"}`)
 	old.request(t, http.MethodPut, "users/ann", `{"password": "secret", "tags": ""}`)
-	old.request(t, http.MethodPut, "parameters/federation-upstream/%2F/far", `{"value": {"uri": "amqp://a:b@127.0.0.1:1"}}`)
+	old.request(t, http.MethodPut, "parameters/federation-upstream/%2F/far",
+		`{"value": {"uri": "amqp://a:b@127.0.0.1:1"}}`)
 
 	// One consumer holds a message, and stays.
 	conn, err := amqp.DialConfig(old.uri(), amqp.Config{Properties: amqp.Table{"connection_name": "worker"}})
@@ -300,7 +306,8 @@ func TestMoveOfStreamsClientsAndLinks(t *testing.T) {
 	testkit.Must(t, err)
 	send := func(queue string, priorities ...uint8) {
 		for _, priority := range priorities {
-			testkit.Must(t, ch.Publish("", queue, true, false, amqp.Publishing{Priority: priority, Body: []byte{priority}}))
+			m := amqp.Publishing{Priority: priority, Body: []byte{priority}}
+			testkit.Must(t, ch.Publish("", queue, true, false, m))
 		}
 	}
 	send("jobs", 1, 9, 5)

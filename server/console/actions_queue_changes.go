@@ -27,7 +27,8 @@ func growQueue(v *visit, in url.Values) (*Change, error) {
 	return &Change{
 		Says: fmt.Sprintf("Give the queue %s%s %s.", humanize.Name(name), inVHost(vhost), partitions),
 		Warnings: []string{
-			"Partitions cannot be removed. Messages are ordered only within a partition, unless the queue orders by key.",
+			"Partitions cannot be removed. Messages are ordered only within a partition, " +
+				"unless the queue orders by key.",
 		},
 		Command: v.command("queue grow", []string{name},
 			append(vhostFlags(vhost), "--partitions", fmt.Sprint(total))...),

@@ -43,7 +43,8 @@ func (b *testBroker) moveIn(name string) {
 	source := start(b.t)
 	source.call("PUT", object{"durable": true}, "queues", "/", "moved")
 	b.call("PUT", object{
-		"from": "amqp://guest:guest@" + source.server.KafkaAddress(), "management": "http://" + source.server.HTTPAddress(),
+		"from":       "amqp://guest:guest@" + source.server.KafkaAddress(),
+		"management": "http://" + source.server.HTTPAddress(),
 	}, "moves", name)
 }
 

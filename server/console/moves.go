@@ -51,7 +51,8 @@ func moveActions() []*action {
 				{name: "mirror", label: "Name", required: true, isName: true, help: "One with this name is replaced."},
 				{
 					name: "from", label: "Source", required: true,
-					help: "amqp://USER@HOST:PORT, for a user with the tag administrator. The next page asks for the password.",
+					help: "amqp://USER@HOST:PORT, for a user with the tag administrator. " +
+						"The next page asks for the password.",
 				},
 				{name: "management", label: "Management API", help: "By default, http://HOST:15672."},
 				{name: "from-vhost", label: "Virtual host of the source", help: "By default, all."},
@@ -59,8 +60,9 @@ func moveActions() []*action {
 				{name: "queues", label: "Queues", help: "Regular expressions, separated by commas. By default, all."},
 				{name: "exclude-queues", label: "Except for"},
 				{
-					name: "changes", label: "If existing users or queues would change", choices: []string{"stop", "continue"},
-					help: "The source's definitions can replace a password, or set a limit that removes messages.",
+					name: "changes", label: "If existing users or queues would change",
+					choices: []string{"stop", "continue"},
+					help:    "The source's definitions can replace a password, or set a limit that removes messages.",
 				},
 				{name: "password", label: "Password", kind: secret},
 			},
@@ -91,7 +93,8 @@ func createMove(v *visit, in url.Values) (*Change, error) {
 	}
 	from := strings.TrimSpace(in.Get("from"))
 	if !sourceWithoutPassword.MatchString(from) {
-		return nil, invalidField("from", "the source has the form amqp://USER@HOST:PORT; the next page asks for the password")
+		return nil, invalidField("from",
+			"the source has the form amqp://USER@HOST:PORT; the next page asks for the password")
 	}
 
 	var flags []string
@@ -100,15 +103,16 @@ func createMove(v *visit, in url.Values) (*Change, error) {
 			flags = append(flags, "--"+flag, value)
 		}
 	}
+	flags = append(flags, "--from", withPassword(from, "PASSWORD"))
 	m := api.NewMove{
 		From: withPassword(from, in.Get("password")), Management: in.Get("management"),
 		FromVHost: in.Get("from-vhost"), IntoVHost: in.Get("into-vhost"), Queues: in.Get("queues"),
 		ExcludeQueues: in.Get("exclude-queues"), Consent: in.Get("changes") == "continue",
 	}
 	return &Change{
-		Says:     fmt.Sprintf("Import the definitions of %s, and move the messages of its queues into this cluster.", from),
-		Warnings: []string{"The messages leave the source. With --dry-run, the command shows what cannot be carried over."},
-		Command:  v.command("mirror create", []string{name}, append(flags, "--from", withPassword(from, "PASSWORD"))...),
+		Says:     fmt.Sprintf("Import the definitions of %s, and move its messages into this cluster.", from),
+		Warnings: []string{"The messages leave the source. With --dry-run, the command shows what is not copied."},
+		Command:  v.command("mirror create", []string{name}, flags...),
 		back:     link("rabbitmq-mirror", "mirror", name),
 		do: func() (string, error) {
 			report, err := v.adm.API().CreateMove(v.ctx, name, m)

@@ -130,8 +130,9 @@ func views() []*view {
 			params: []field{vhostParam, filterParam, pageParam},
 		},
 		{
-			name: "rabbitmq-mirror", section: "queues", title: "Mirror of RabbitMQ", maxPause: slow, reader: reads(readMove),
-			about: "A mirror of RabbitMQ with its queues, and the clients of the source.", params: []field{mirrorParam, pageParam},
+			name: "rabbitmq-mirror", section: "queues", title: "Mirror of RabbitMQ", maxPause: slow,
+			reader: reads(readMove), params: []field{mirrorParam, pageParam},
+			about: "A mirror of RabbitMQ with its queues, and the clients of the source.",
 		},
 		{
 			name: "connections", section: "clients", title: "Connections", about: "The connections of clients to all brokers.",

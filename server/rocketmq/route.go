@@ -93,7 +93,7 @@ func (s *Server) gatewayAddress(nc *listener.Conn) netip.AddrPort {
 }
 
 // brokersFor returns the names and addresses of the brokers that a client should use. Consumers see every partition
-// under the first name, and the others only accept sends. The list is empty if no live broker has the client's listener.
+// under the first name, and the others only accept sends. It is empty if no live broker has the client's listener.
 func (s *Server) brokersFor(ctx context.Context, c *conn) []wire.RouteBroker {
 	type candidate struct {
 		id      int32

@@ -164,7 +164,9 @@ func (v *Survey) selectQueues(m *definition.Move, queues []sourceQueue) error {
 }
 
 // checkLogin connects to the first node that answers.
-func (s *Service) checkLogin(ctx context.Context, key meta.ParameterKey, nodes []*definition.URI, cluster string) error {
+func (s *Service) checkLogin(
+	ctx context.Context, key meta.ParameterKey, nodes []*definition.URI, cluster string,
+) error {
 	id := moveLinkID(key, meta.MovedQueue{})
 	e := &endpoint{s: s, link: &spec{id: id, cluster: s.node.Image().ClusterName()}, uris: nodes}
 	var failure error

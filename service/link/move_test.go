@@ -20,7 +20,8 @@ const movePath = " /api/moves/old"
 
 // source returns the body of a request that moves this site, with further fields.
 func (s site) source(fields string) string {
-	return fmt.Sprintf(`{"from": "amqp://guest:guest@%s", "management": "http://%s"%s}`, s.Address, s.HTTPAddress(), fields)
+	return fmt.Sprintf(`{"from": "amqp://guest:guest@%s", "management": "http://%s"%s}`,
+		s.Address, s.HTTPAddress(), fields)
 }
 
 func (s site) move() (m api.Move) {
@@ -65,7 +66,8 @@ func TestMoveKeepsMessagesAsTheyAreAndCanBeUndone(t *testing.T) {
 	here.awaitMove("complete: billing=moved packing=moved")
 	here.awaitReady("billing", 3000)
 	got := here.expect("packing", 0, 3000)[0]
-	if text := fmt.Sprint(got.Exchange, got.RoutingKey, got.MessageId, got.Priority, got.Headers); text != "orderseu.dem3 map[CC:[eu.x]]" {
+	text := fmt.Sprint(got.Exchange, got.RoutingKey, got.MessageId, got.Priority, got.Headers)
+	if text != "orderseu.dem3 map[CC:[eu.x]]" {
 		t.Errorf("the first message has arrived with %s", text)
 	}
 

@@ -21,7 +21,8 @@ type moved struct {
 // moveLinkID identifies the link of a queue in the move that has this key.
 func moveLinkID(key meta.ParameterKey, q meta.MovedQueue) api.LinkID {
 	return api.LinkID{
-		VHost: q.To, Kind: api.LinkMove, Name: q.Name, Upstream: meta.Qualify(key.VHost, key.Name), UpstreamName: q.From,
+		VHost: q.To, Kind: api.LinkMove, Name: q.Name,
+		Upstream: meta.Qualify(key.VHost, key.Name), UpstreamName: q.From,
 	}
 }
 
@@ -63,7 +64,7 @@ func (link *spec) moveQueue(img *meta.Image, m *definition.Move, q meta.MovedQue
 
 	if topic == nil || topic.Queue == nil {
 		link.idle = cmp.Or(link.idle, api.LinkError)
-		link.reason = cmp.Or(link.reason, "the queue was deleted in this cluster; create the mirror again to declare it")
+		link.reason = cmp.Or(link.reason, "the queue was deleted here; create the mirror again to declare it")
 		return
 	}
 	link.version = fmt.Sprint(topic.ID)

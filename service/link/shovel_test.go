@@ -312,7 +312,8 @@ func TestShovelBetweenClustersCausesNoDuplicates(t *testing.T) {
 	testkit.Must(t, there.Services().Node.Admin.AlterConfigs(t.Context(), admin.ResourceTopic, "a", retention, false))
 	there.send("", "a", numbered(0, 100)...)
 	here.declare("b", `"x-message-deduplication": true, "x-cache-ttl": 3600000`)
-	here.shovel("src-uri=" + there.uri() + " src-queue=a dest-uri=amqp:// dest-queue=b src-add-deduplication-header=true")
+	here.shovel("src-uri=" + there.uri() + " src-queue=a dest-uri=amqp:// dest-queue=b " +
+		"src-add-deduplication-header=true")
 	here.expect("b", 0, 100)
 
 	there.must("POST /api/queues/VHOST/a/rewind", `{"since": "2001-01-01T00:00:00Z"}`)

@@ -87,7 +87,8 @@ func judge(o observed, p progress, held int, destinationConnected bool) (state, 
 	case stalled(o.asked):
 		return api.LinkBlocked, "the source does not answer"
 	case stalled(o.withheldSince) && o.consuming:
-		return api.LinkBlocked, "the queue has ready messages, but delivers none; it may be paused, or have an active consumer"
+		return api.LinkBlocked, "the queue has ready messages, but delivers none; " +
+			"it may be paused, or have an active consumer"
 	case o.yielding:
 		return api.LinkRunning, "its consumers are still at the source"
 	}

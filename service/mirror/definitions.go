@@ -303,7 +303,9 @@ func userKey(name string) string { return ownedKey(ownedDefinition, "user", name
 func planDefinitions(img *meta.Image, m *meta.Mirror, h *homes, source *api.MirrorDefinitions) (p definitionPlan) {
 	wanted, unknown := decodeDefinitions(img, source.Definitions)
 	have, settings := definitionsOf(img), config.ResolveMirror(m.Settings)
-	maps.DeleteFunc(wanted, func(_ string, d definition) bool { return d.group != "" && !settings.CopiesGroup(d.group) })
+	maps.DeleteFunc(wanted, func(_ string, d definition) bool {
+		return d.group != "" && !settings.CopiesGroup(d.group)
+	})
 	p.leftOut = slices.Concat(uncopied(img, source, settings), secretGaps(img, source))
 	foreign := func(key string) bool {
 		_, exists := have[key]

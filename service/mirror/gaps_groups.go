@@ -16,8 +16,8 @@ import (
 
 // The reasons for a share group of the source.
 const (
-	uncopiedShareGroup = "its offsets are not copied, so by default it skips its backlog. Let it finish in the source, " +
-		"and set its offsets or its share.auto.offset.reset here. Then accept this entry"
+	uncopiedShareGroup = "its offsets are not copied, so by default it skips its backlog. Let it finish in the " +
+		"source, and set its offsets or its share.auto.offset.reset here. Then accept this entry"
 	uncopiedShareSettings = "its offsets are copied, but not its settings, such as its isolation level. " +
 		"Set them here with `balsa config set --group`. Then accept this entry"
 )

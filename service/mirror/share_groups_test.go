@@ -34,6 +34,12 @@ func (s side) shares(want string) {
 	testkit.Must(s.t, equal(strings.Join(got, " "), want))
 }
 
+func (b *broker) shareFromTheStart() {
+	b.t.Helper()
+	settings := map[string]*string{"share.auto.offset.reset": new("earliest")}
+	testkit.Must(b.t, b.node.Metadata.Change(b.t.Context(), meta.SetGroupConfigs{Group: "workers", Set: settings})[0])
+}
+
 func (b *broker) awaitShareStart(want int64) {
 	b.t.Helper()
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
@@ -52,8 +58,7 @@ func TestShareGroupContinuesAfterEachSwitch(t *testing.T) {
 	t.Parallel()
 	first, second := startPair(t)
 	first.produce("orders", "d", "e", "f")
-	settings := meta.SetGroupConfigs{Group: "workers", Set: map[string]*string{"share.auto.offset.reset": new("earliest")}}
-	testkit.Must(t, first.node.Metadata.Change(t.Context(), settings)[0])
+	first.shareFromTheStart()
 	first.shares("a b")
 
 	// The standby has the group's position and settings, and nothing blocks the switch.
@@ -79,8 +84,7 @@ func TestRuleM9ShareGroupThatHasMovedIsNotSetBack(t *testing.T) {
 	t.Parallel()
 	first, second := startPair(t)
 	first.produce("orders", "d")
-	settings := meta.SetGroupConfigs{Group: "workers", Set: map[string]*string{"share.auto.offset.reset": new("earliest")}}
-	testkit.Must(t, first.node.Metadata.Change(t.Context(), settings)[0])
+	first.shareFromTheStart()
 	first.shares("a")
 	second.awaitShareStart(1)
 

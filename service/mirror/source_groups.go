@@ -283,7 +283,8 @@ func (g *sourceGroup) readShare(resp *kmsg.DescribeShareGroupOffsetsResponseGrou
 			if p.ErrorCode != 0 {
 				g.offsets = append(g.offsets, sourceOffset{topic: t.Topic, partition: p.Partition, offset: -1})
 			} else if p.StartOffset >= 0 && p.Partition >= 0 {
-				g.offsets = append(g.offsets, sourceOffset{topic: t.Topic, partition: p.Partition, offset: p.StartOffset})
+				o := sourceOffset{topic: t.Topic, partition: p.Partition, offset: p.StartOffset}
+				g.offsets = append(g.offsets, o)
 			}
 		}
 	}

@@ -49,7 +49,8 @@ func TestWithoutAWindowAnIDCountsWhileItsMessageIsQueued(t *testing.T) {
 func TestRuleQ26WindowOutlastsLeadersAndGrowth(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		brokers := Cluster(t, 3)
-		DeclareDurable(t, brokers[0].Service, "orders", fieldtable.Table{meta.Deduplication: true, meta.CacheTTL: Never})
+		window := fieldtable.Table{meta.Deduplication: true, meta.CacheTTL: Never}
+		DeclareDurable(t, brokers[0].Service, "orders", window)
 		ids := []string{"a", "b", "c", "d", "e", "f"}
 		storeKeyed(t, brokers[0].Service, "", ids...)
 		delivers(t, brokers[0].Service, ids...)
@@ -82,7 +83,8 @@ func TestRuleQ26ReturningMessagesAreNoDuplicates(t *testing.T) {
 		back := fieldtable.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"}
 		DeclareDurable(t, s, "dead", back)
 		DeclareDurable(t, s, "orders", fieldtable.Table{
-			meta.Deduplication: true, meta.CacheTTL: Never, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
+			meta.Deduplication: true, meta.CacheTTL: Never,
+			"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead",
 		})
 		sendIdentified(t, s, "7", "job")
 		GetOne(t, s, "orders", Rejected)
@@ -90,7 +92,8 @@ func TestRuleQ26ReturningMessagesAreNoDuplicates(t *testing.T) {
 		GetOne(t, s, "orders", Rejected)
 
 		AwaitReady(t, s, "dead", 1)
-		_, err := s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead", MayWrite: func(string) bool { return true }})
+		always := func(string) bool { return true }
+		_, err := s.Redrive(t.Context(), Redrive{VHost: "/", Queue: "dead", MayWrite: always})
 		testkit.Must(t, err)
 		delivers(t, s, "job")
 	})

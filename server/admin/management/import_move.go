@@ -51,7 +51,8 @@ func onlyVHost(all Definitions, vhost string) Definitions {
 			continue
 		}
 		entries = slices.DeleteFunc(entries, func(entry json.RawMessage) bool {
-			switch e := referencesOf(entry); list {
+			e := referencesOf(entry)
+			switch list {
 			case "vhosts":
 				return e.Name != vhost
 			case "users":
@@ -66,12 +67,14 @@ func onlyVHost(all Definitions, vhost string) Definitions {
 	return part
 }
 
-// rehearse returns the entries that are invalid whatever this cluster has. It changes nothing, but uses up the importer.
+// rehearse returns the entries that are invalid whatever this cluster has. It only uses up the importer.
 func (i *importer) rehearse() []string {
 	i.chooseVHost()
 	importList(i, "queues", 1, func(d *declaration) error {
 		d.Arguments.normalizeNumbers()
-		maps.DeleteFunc(d.Arguments, func(name string, v any) bool { return name == "x-queue-type" && v == "undefined" })
+		maps.DeleteFunc(d.Arguments, func(name string, v any) bool {
+			return name == "x-queue-type" && v == "undefined"
+		})
 		q := meta.Queue{
 			Name: d.Name, VHost: i.vhostOf(d.VHost), Durable: d.isDurable(), AutoDelete: bool(d.AutoDelete),
 			Stream: d.Arguments["x-queue-type"] == "stream", Arguments: options.PlainTable(table(d.Arguments)),
@@ -89,9 +92,10 @@ func (i *importer) rehearse() []string {
 		return err
 	})
 	importList(i, "parameters", 1, func(p *componentParameter) (err error) {
+		others := []string{operatorPolicyComponent, meta.VHostLimit, meta.LinkHostsComponent}
 		if slices.Contains(meta.LinkComponents, p.Component) {
 			_, err = definition.Parse(p.Component, p.Value, definition.Options{})
-		} else if !slices.Contains([]string{operatorPolicyComponent, meta.VHostLimit, meta.LinkHostsComponent}, p.Component) {
+		} else if !slices.Contains(others, p.Component) {
 			err = errNoPlugin(p.Component)
 		}
 		return err

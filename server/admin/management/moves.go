@@ -107,7 +107,8 @@ func (a *handlers) createMove(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if len(report.Changes) > 0 && !consent {
-		return nil, &httpError{http.StatusConflict, "nothing was changed, because " + humanize.List(report.Changes, 10) +
+		changes := humanize.List(report.Changes, 10)
+		return nil, &httpError{http.StatusConflict, "nothing was changed, because " + changes +
 			`. To accept that, set "consent", or run the command with --yes`}
 	}
 

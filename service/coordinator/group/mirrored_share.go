@@ -46,8 +46,8 @@ func (o *MirroredOffset) key() meta.PartitionKey {
 	return meta.PartitionKey{Topic: meta.TopicIDOf(o.Topic), Partition: o.Partition}
 }
 
-// CommitMirroredShare is CommitMirrored for the start offsets of a share group. With ErrMoved, it also returns the start
-// offset that the group has here for each of the partitions, or -1.
+// CommitMirroredShare is CommitMirrored for the start offsets of a share group. With ErrMoved, it also returns the
+// start offset that the group has here for each of the partitions, or -1.
 func (c *Coordinator) CommitMirroredShare(ctx context.Context, id string, offsets []MirroredOffset) ([]int64, error) {
 	// Only the leaders of the partitions know how far the group has read here.
 	var own []meta.PartitionKey
@@ -72,9 +72,11 @@ func (c *Coordinator) CommitMirroredShare(ctx context.Context, id string, offset
 	local := make([]int64, len(offsets))
 	for i, o := range offsets {
 		st, asked := standings[o.key()]
-		if local[i] = -1; asked && st.Err != nil {
+		if st.Err != nil {
 			return nil, st.Err
-		} else if asked {
+		}
+		local[i] = -1
+		if asked {
 			local[i] = st.Start
 		}
 	}

@@ -21,8 +21,8 @@ type queueConsumer struct {
 	autoDelete bool                                 // the queue is deleted with its last consumer
 	retries    bool                                 // the queue has x-retries
 	prefetch   atomic.Int64                         // as requested by the client
-	grows      bool                                 // a prefetch of 0 is truly unlimited, as in RabbitMQ's classic queues
-	extra      atomic.Int64                         // if c.grows is set, the ledger's prefetch is `unlimited` plus this value
+	grows      bool                                 // a prefetch of 0 is unlimited, as in RabbitMQ's classic queues
+	extra      atomic.Int64                         // with c.grows, the ledger's prefetch is `unlimited` plus this
 	partitions atomic.Pointer[[]*partitionConsumer] // see parts
 	addsIDs    bool                                 // see identify
 	client     api.ConsumerInfo                     // for traces
@@ -224,7 +224,9 @@ func (c *queueConsumer) Flush(ctx context.Context) error {
 }
 
 func (c *queueConsumer) Reclaimed(numbers ...uint64) bool {
-	return slices.ContainsFunc(numbers, func(n uint64) bool { return c.parts()[n>>numberBits].reclaimed(n & (1<<numberBits - 1)) })
+	return slices.ContainsFunc(numbers, func(n uint64) bool {
+		return c.parts()[n>>numberBits].reclaimed(n & (1<<numberBits - 1))
+	})
 }
 
 // cancelByServer ends the consumer and notifies its client.

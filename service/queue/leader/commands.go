@@ -84,11 +84,13 @@ func (s *Leaders) serveLedger(ctx context.Context, from int32, payload []byte) (
 			err = rpc.ErrNotLeader
 		}
 	case rpc.OpLineage:
-		if q := rpc.ReadQuestion(&r); !r.Bad {
+		q := rpc.ReadQuestion(&r)
+		if !r.Bad {
 			return l.serveLineage(ctx, q)
 		}
 	case rpc.OpRewind:
-		if since, preview := r.Varint(), r.Byte() != 0; !r.Bad {
+		since, preview := r.Varint(), r.Byte() != 0
+		if !r.Bad {
 			done, err := l.rewind(ctx, since, preview)
 			return done.Append(nil), err
 		}

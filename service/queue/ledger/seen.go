@@ -155,7 +155,7 @@ func (r *reader) ids() []seenID {
 	return list
 }
 
-// changeOfIDs returns how many entries must be removed from the front of old, and which must be appended, to get wanted.
+// changeOfIDs returns how many entries to remove from the front of old, and which to append, to get wanted.
 func changeOfIDs(old, wanted []seenID) (removed int, added []seenID) {
 	if len(wanted) > 0 {
 		i := slices.Index(old, wanted[0])
