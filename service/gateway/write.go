@@ -175,8 +175,8 @@ func (w *Writer) admit(ctx context.Context, p payload) ([]router.Target, error) 
 	return to, p.showSender()
 }
 
-// writable applies a topic's policy for clients. A closed queue still accepts what consumers cause while they empty the
-// queues, such as a retry. Only such a write has exemptions.
+// writable applies a topic's policy for clients. A closed queue still accepts what its consumers cause, such as a
+// retry. Only such a write has exemptions.
 func writable(img *meta.Image, t *meta.Topic, exempt rules.Exemptions) error {
 	if err := rules.Writable(t, exempt); err != nil || exempt != 0 {
 		return err

@@ -131,7 +131,7 @@ func TestRewindThatWouldLoseMessagesIsRefused(t *testing.T) {
 	})
 }
 
-func TestRewindMakesNoMessageADuplicate(t *testing.T) {
+func TestRuleQ26RewindMakesNoMessageADuplicate(t *testing.T) {
 	for name, window := range map[string]fieldtable.Table{"queued": {}, "window": {meta.CacheTTL: int64(500)}} {
 		t.Run(name, func(t *testing.T) {
 			testbed.Simulate(t, func(t *testing.T) {

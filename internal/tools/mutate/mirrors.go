@@ -105,6 +105,11 @@ var ofMirrors = []removal{
 		"service/coordinator/group", "TestRuleM9OffsetOfClientIsNotReplaced",
 	},
 	{
+		mi + 9, "a share group's own position is not replaced", "service/coordinator/group",
+		"return g.Hash != 0 || (altered && !isMirrored(grant))", "return altered && !isMirrored(grant)",
+		"service/mirror", "TestRuleM9ShareGroupThatHasMovedIsNotSetBack",
+	},
+	{
 		mi + 10, "a read beyond the end of a mirror waits", "partition",
 		"r.Offset > res.HighWatermark && p.mirror.Mirrored()", "false",
 		"partition", "TestRuleM10ReadBeyondTheEndOfAMirrorWaits",

@@ -247,4 +247,9 @@ var ofQueues = []removal{
 		"if m.Letter ||", "if false ||",
 		"service/queue", "TestRuleQ26ReturningMessagesAreNoDuplicates",
 	},
+	{
+		q + 26, "a rewind makes no duplicates", "service/queue/ledger:forgetIDsFrom",
+		"if s.size > 0 && offset < l.next {", "if false {",
+		"service/queue", "TestRuleQ26RewindMakesNoMessageADuplicate",
+	},
 }
