@@ -179,7 +179,7 @@ var ofQueues = []removal{
 	},
 	{
 		q + 18, "a copy counts instead of its original", "service/queue/leader",
-		"case m.origin != nil:", "case m.origin != nil && false:",
+		"case m.origin != nil && l.replaces(m, end):", "case false:",
 		"service/queue/leader", "TestRuleQ18ACopyCountsInsteadOfItsOriginal",
 	},
 	{
