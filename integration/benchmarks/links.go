@@ -38,7 +38,7 @@ func atDistance(name string, measure func(*Run, *emulate.Distance) error) func(*
 		if err != nil {
 			return err
 		}
-		defer distance.Close()
+		defer func() { _ = distance.Close() }()
 		return measure(r, distance)
 	}
 }
@@ -166,7 +166,7 @@ func (s *linkSites) transfer(from, to linkEnd, path string, definition any) (flo
 	if err != nil {
 		return 0, err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	channel, err := conn.Channel()
 	if err != nil {
 		return 0, err

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -347,7 +348,7 @@ func TestMoveOfStreamsClientsAndLinks(t *testing.T) {
 	succeeds(t, own, "mirror status old --wait --timeout "+movePatience.String(), "queues in this cluster are empty")
 	var priorities []byte
 	drain(t, old.amqp, "jobs", 3, func(d *amqpclient.Delivery) { priorities = append(priorities, d.Body[0]) })
-	if fmt.Sprint(priorities) != "[9 5 1]" {
+	if !slices.Equal(priorities, []byte{9, 5, 1}) {
 		t.Errorf("the source delivers the priorities %v", priorities)
 	}
 	succeeds(t, own, "mirror delete old", "deleted")

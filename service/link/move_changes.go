@@ -47,8 +47,9 @@ func (s *Service) Survey(ctx context.Context, name string, n api.NewMove, by aut
 	}
 
 	// Validate before anything is dialed.
-	stored := definition.StoredMove{URIs: splitList(n.From), Management: splitList(n.Management)}
-	stored.MoveSelection = n.MoveSelection
+	stored := definition.StoredMove{
+		URIs: splitList(n.From), Management: splitList(n.Management), MoveSelection: n.MoveSelection,
+	}
 	value, _ := json.Marshal(stored) // cannot fail
 	v := &Survey{MoveSelection: n.MoveSelection}
 	v.request = Request{Key: meta.MoveKey(by.Home(), name), Value: value, By: by, Paused: new(false)}

@@ -1,9 +1,11 @@
 package consumer
 
 import (
+	"errors"
 	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
 // attachRetry is the pause after a new partition has refused a consumer, as it does while a deletion is checked.
@@ -70,7 +72,10 @@ func (p *partitionConsumer) insist() {
 	x := p.session
 	for {
 		select {
-		case <-p.attached():
+		case err := <-p.attached():
+			if errors.Is(err, rpc.ErrDeleted) {
+				return
+			}
 		case <-x.s.Ctx.Done():
 			return
 		}
