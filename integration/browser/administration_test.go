@@ -66,7 +66,7 @@ func (v *tour) declarations() {
 	v.shows(".question", "2 messages")
 	v.act()
 	v.c.shows("balsa get tasks --ack -n 2", `(?s)1.*2`)
-	v.c.run("balsa topic alter tasks --unset retention.ms")
+	v.c.run("balsa topic alter tasks --delete-config retention.ms --yes")
 	v.click("Add partitions")
 	v.act("partitions", "2")
 	v.c.shows("balsa topic list --queues", `tasks +2 `)
