@@ -14,6 +14,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/internal/testkit"
+	"github.com/balsa-broker/balsa/service/queue/message"
 )
 
 // channel opens an AMQP channel with confirms.
@@ -409,4 +410,33 @@ func TestGrownQueueDropsDuplicatesAfterAFailover(t *testing.T) {
 	second.do(api.MirrorFailover, trial)
 	send(second, "a", "b", "c", "d", "e", "f", "new")
 	second.delivers("jobs", "job")
+}
+
+// The leader keeps an index of its half messages, which lacks those that arrive while it is a standby.
+func TestFormerPrimaryDecidesTheHalfMessagesOfTheOther(t *testing.T) {
+	t.Parallel()
+	first, second := startPair(t)
+	first.declare("jobs", nil)
+	first.declare("checks", nil)
+	first.declare("pending", object{
+		"x-forward-exchange": "", "x-forward-routing-key": "jobs", "x-half-check": "checks",
+		"x-half-check-after": 1, "x-half-check-interval": 3_600_000,
+	})
+	send := func(b *broker, body string, headers amqp.Table) {
+		testkit.Must(t, equal(b.send("pending", amqp.Publishing{Headers: headers, Body: []byte(body)}), true))
+	}
+	commit := func(b *broker, id string) {
+		send(b, "", amqp.Table{message.HeaderHalfID: id, message.HeaderHalfDecision: message.Commit})
+	}
+	send(first, "a", amqp.Table{message.HeaderHalfID: "a", message.HeaderFirstCheck: 3_600_000})
+	commit(first, "a")
+	first.delivers("jobs", "a")
+
+	second.reverse()
+	send(second, "b", amqp.Table{message.HeaderHalfID: "b"})
+	second.delivers("checks", "b")
+	first.awaitComplete()
+	first.reverse()
+	commit(first, "b")
+	first.delivers("jobs", "b")
 }

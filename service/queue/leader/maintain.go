@@ -167,8 +167,11 @@ func (l *Leadership) maintainOnce() {
 	if l.log.Sleep().Asleep() {
 		defer l.finishAsleep()
 	}
-	if l.standby.Load() { // rule M22
+	standby := l.standby.Load()
+	if l.followed.Swap(false) { // This may be the first run since the ledger became a standby.
 		l.forgetRecords()
+	}
+	if standby { // rule M22
 		return
 	}
 	l.admitIfNeeded() // the leadership may have begun before the broker started to serve

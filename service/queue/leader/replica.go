@@ -43,6 +43,8 @@ type Replica struct {
 	start   atomic.Int64  // a copy of ledger.Start, for readers without the lock
 	purged  atomic.Int64  // the same for the setting Purged
 	standby atomic.Bool   // the same for ledger.Standby
+	// followed is set by each entry that a standby applies, until the leader has dropped what it derived earlier.
+	followed atomic.Bool
 
 	ttls atomic.Pointer[ledger.TTLs] // the same for ledger.TTLs
 
@@ -98,6 +100,9 @@ func (m *Replica) Apply(e segment.Entry, frame []byte) any {
 		if response = removed; err != nil {
 			response = err
 		}
+	}
+	if wasStandby {
+		m.followed.Store(true)
 	}
 	m.publishLocked()
 	seen, dropped := summarize(m.ledger), m.ledger.TakeDropped()
