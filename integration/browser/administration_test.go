@@ -69,7 +69,7 @@ func (v *tour) declarations() {
 	v.c.run("balsa topic alter tasks --delete-config retention.ms --yes")
 	v.click("Add partitions")
 	v.act("partitions", "2")
-	v.c.shows("balsa topic list --queues", `tasks +2 `)
+	v.c.shows("balsa topic list", `tasks +2 `)
 
 	v.policies()
 	v.links()
