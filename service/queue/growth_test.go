@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -115,9 +116,11 @@ func TestRuleQ25OnlyTheKeysOfOlderMessagesWait(t *testing.T) {
 		s := OneBroker(t, meta.BalsaLevel)
 		DeclareDurable(t, s, "orders", fieldtable.Table{"x-order-by-key": true})
 		slow, other := keyIn(3, 4, 0), keyIn(3, 4, 1)
+		quiet := keyIn(3, 4, 3)
 		storeKeyed(t, s, slow, "first")
+		storeKeyed(t, s, quiet, "early")
 		c, wake := SubscribeAs(t.Context(), t, s, Consume{Queue: "orders"})
-		first := TakeOne(t, c, wake)
+		first, early := TakeOne(t, c, wake), TakeOne(t, c, wake)
 
 		// The key moves twice, while its first message is unacknowledged.
 		grow(t, s, "orders", 2)
@@ -136,15 +139,19 @@ func TestRuleQ25OnlyTheKeysOfOlderMessagesWait(t *testing.T) {
 			c.Settle(Acked, d.Number)
 		}
 		storeKeyed(t, s, slow, "fifth")
+		storeKeyed(t, s, quiet, "late") // the first message of its key in the new partition
 		for _, want := range []string{"second", "third", "fourth", "fifth"} {
 			testkit.Must(t, s.Sleep(time.Second))
-			if early := c.Take(1); len(early) > 0 {
-				t.Fatalf("%s came before the acknowledgement of %s", early[0].Message.Body, first.Message.Body)
+			if extra := c.Take(1); len(extra) > 0 {
+				t.Fatalf("%s came while %s was unacknowledged", extra[0].Message.Body, first.Message.Body)
 			}
 			c.Settle(Acked, first.Number)
 			first = TakeOne(t, c, wake)
 			WantText(t, string(first.Message.Body), want)
 		}
+
+		c.Settle(Acked, early.Number)
+		WantText(t, string(TakeOne(t, c, wake).Message.Body), "late")
 
 		// The older partitions are drained, so the new one stops asking them.
 		storeKeyed(t, s, slow, "last")
@@ -161,28 +168,35 @@ func TestRuleQ25MessageWaitsForItsUnstoredPredecessor(t *testing.T) {
 	testbed.Simulate(t, func(t *testing.T) {
 		brokers := Cluster(t, 3)
 		DeclareDurable(t, brokers[0].Service, "orders", fieldtable.Table{"x-order-by-key": true})
-		s, key := brokers[0].Service, keyIn(1, 2, 0)
-		before := []router.Target{{Topic: s.Node.Image().Queue("/", "orders"), Key: key, Keyed: true}}
-		grow(t, s, "orders", 2)
-		c, wake := SubscribeAs(t.Context(), t, s, Consume{Queue: "orders"})
+		old := KeyOf(brokers[0].Service, "orders")
+		undivided := brokers[0].Node.Image().Queue("/", "orders")
+		PublishBodies(t, brokers[0].Service, "orders", "", "opens")
+		delivers(t, brokers[0].Service, "opens")
+		grow(t, brokers[0].Service, "orders", 4)
 
-		// The old partition needs many batches for the messages in front.
-		done := make(ConfirmChan, 100)
-		for range 40 {
-			s.Enqueue(KeyOf(s, "orders"), nil, &message.Message{Body: make([]byte, 600<<10)}, done, 0)
+		// The key moves to a partition whose leader survives, while the old partition needs an election.
+		victim, moved := LeaderOf(t, brokers, old), meta.PartitionKey{Topic: old.Topic, Partition: 1}
+		for LeaderOf(t, brokers, moved) == victim {
+			moved.Partition++
 		}
-		s.Send(before, &message.Message{Body: []byte("first")}, done, 0)
-		sendKeyed(s, key, "second", done)
+		s, key := LeaderOf(t, brokers, moved).Service, keyIn(moved.Partition, 4, 0)
+		storeKeyed(t, s, key, "opens")
+		delivers(t, s, "opens")
+		victim.Kill()
+		before := []router.Target{{Topic: undivided, Key: key, Keyed: true}}
+		s.Send(before, &message.Message{Body: []byte("first")}, make(ConfirmChan, 1), 0)
+		storeKeyed(t, s, key, "second")
 
-		var got []string
-		for len(got) < 2 {
-			d := TakeOne(t, c, wake)
-			if len(d.Message.Body) < 10 {
-				got = append(got, string(d.Message.Body))
+		if !slices.ContainsFunc(brokers, func(b *Broker) bool {
+			if b == victim {
+				return false
 			}
-			c.Settle(Acked, d.Number)
+			p, ok := b.Node.Partition(old.Topic, old.Partition)
+			return ok && p.HighWatermark() == 2
+		}) {
+			t.Error("the second message was stored before the first")
 		}
-		WantText(t, fmt.Sprint(got), "[first second]")
+		delivers(t, s, "first", "second")
 	})
 }
 
