@@ -6,6 +6,7 @@ package operations
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/balsa-broker/balsa/cluster/api"
+	"github.com/balsa-broker/balsa/internal/retry"
 )
 
 // Client is a Kafka admin client, plus the underlying client for requests that kadm does not offer.
@@ -63,6 +65,24 @@ func (a Client) askController(ctx context.Context, req kmsg.Request) (kmsg.Respo
 		}
 	}
 	return a.Kafka.Request(ctx, AnyBroker{Request: req})
+}
+
+// awaitController returns the controller. A broker knows none during an election, and just after it has been paused.
+func (a Client) awaitController(ctx context.Context) (int32, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	for backoff := (retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}); ; {
+		resp, err := req.RequestWith(ctx, a.Kafka)
+		if err != nil {
+			return -1, err
+		}
+		if resp.ControllerID >= 0 {
+			return resp.ControllerID, nil
+		}
+		if backoff.Wait(ctx) != nil {
+			return -1, errors.New("the cluster has no controller")
+		}
+	}
 }
 
 // firstResponse sends a small read request to any broker. After each second without a response it also asks the next

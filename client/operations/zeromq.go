@@ -3,7 +3,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -55,12 +54,9 @@ func SetEndpoint(ctx context.Context, adm Client, topic, name, replacement strin
 
 // editEndpoints sends all edits to the controller, because a broker orders only the edits that it receives itself.
 func editEndpoints(ctx context.Context, adm Client, topic string, op kmsg.IncrementalAlterConfigOp, text string) error {
-	m, err := adm.BrokerMetadata(ctx)
+	controller, err := adm.awaitController(ctx)
 	if err != nil {
 		return err
-	}
-	if m.Controller < 0 {
-		return errors.New("the cluster has no controller")
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -69,7 +65,7 @@ func editEndpoints(ctx context.Context, adm Client, topic string, op kmsg.Increm
 			{Name: config.ZeroMQEndpoints, Op: op, Value: &text},
 		},
 	}}
-	return alteredConfigs(adm.Kafka.Broker(int(m.Controller)).RetriableRequest(ctx, req))
+	return alteredConfigs(adm.Kafka.Broker(int(controller)).RetriableRequest(ctx, req))
 }
 
 // EndpointProblems describes what is or was wrong with an endpoint on one broker.
