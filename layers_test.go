@@ -21,7 +21,7 @@ var layers = map[string]string{
 	"cli": "clitest > . > topic records queue cluster access bench serve backup mirror schema zeromq > sender > " +
 		"recordio profile > base > container",
 	"server":          "servertest > . > console > kafka amqp amqp10 rocketmq zeromq admin > amqpconn > listener",
-	"server/rocketmq": ". > members offsets traffic rocketmqtest",
+	"server/rocketmq": "grpc > . > members offsets traffic rocketmqtest",
 	"service": "gateway > rocketmq > schema > mirror backup storemaint link > " +
 		"coordinator auth quota usage > queue",
 	// The producer, the consumer and the leader communicate only through rpc and small interfaces.
@@ -29,7 +29,7 @@ var layers = map[string]string{
 		"rules > deadletter host keyindex router > ledger message refusal",
 	"service/link":     ". > definition",
 	"service/gateway":  "gatewaytest > .",
-	"service/rocketmq": "search > reader > records",
+	"service/rocketmq": "search pop > reader > records",
 	"service/schema":   ". > rest > registry > topiclog > validate > store serde > parser > format frame",
 	"client":           "operations amqpclient",
 	"cluster": "clustertest > testbed > . > " +

@@ -17,6 +17,8 @@ const (
 	rocketMQListen    = "balsa.rocketmq.listen"
 	rocketMQGateway   = "balsa.rocketmq.gateway.port"
 	rocketMQAdvertise = "balsa.rocketmq.advertise"
+	// RocketMQGRPC has the ports for the clients of RocketMQ 5.
+	RocketMQGRPC = "balsa.rocketmq.grpc.port"
 )
 
 // RocketMQListener is a listener for RocketMQ clients. Its Address is that of the name server.
@@ -49,6 +51,27 @@ func (b *Broker) RocketMQListeners() (list []RocketMQListener, explicit bool) {
 			r.AdvertisedHost = b.kafkaHost(l.Name)
 		}
 		list = append(list, r)
+	}
+	return list, explicit
+}
+
+// RocketMQGRPCListeners returns the gRPC ports, with the names and hosts of the RocketMQ listeners. explicit is false if
+// the setting is absent. Only the first listener then has a port, and only if it has the name server's default port or
+// an arbitrary one. Brokers that share a machine therefore do not compete for it.
+func (b *Broker) RocketMQGRPCListeners() (list []Listener, explicit bool) {
+	listeners, _ := b.RocketMQListeners()
+	ports, explicit := SplitList(b.v[RocketMQGRPC]), b.source[RocketMQGRPC] != SourceDefault
+	for i, l := range listeners[:min(len(listeners), len(ports))] {
+		host, own, _ := net.SplitHostPort(l.Address)
+		port := ports[i]
+		switch {
+		case explicit:
+		case own == "0":
+			port = own
+		case own != "9876" || strings.HasSuffix(b.v["balsa.schema.listen"], ":"+port):
+			continue
+		}
+		list = append(list, Listener{Name: l.Name, Address: net.JoinHostPort(host, port)})
 	}
 	return list, explicit
 }
@@ -120,6 +143,8 @@ func (b *Broker) checkRocketMQ() *Error {
 	case len(SplitList(b.v[rocketMQGateway])) != len(list):
 		return bad(rocketMQGateway, "there must be one port for each listener in %s, which has %d", rocketMQListen,
 			len(list))
+	case len(SplitList(b.v[RocketMQGRPC])) > len(list):
+		return bad(RocketMQGRPC, "there can be one port for each listener in %s, which has %d", rocketMQListen, len(list))
 	case advertised != 0 && advertised != len(list):
 		return bad(rocketMQAdvertise, "there must be one host for each listener in %s, which has %d", rocketMQListen,
 			len(list))

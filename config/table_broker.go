@@ -80,6 +80,10 @@ var brokerSettings = []*Setting{
 	brokerRow(rocketMQGateway, String, ReadOnly, "10911",
 		"The port at which RocketMQ clients send and pull, one for each listener in balsa.rocketmq.listen and on the "+
 			"same host. The broker also opens the port two below it, for Java clients before 4.5.1.").with(portList()),
+	brokerRow(RocketMQGRPC, String, ReadOnly, "8081",
+		"The port for RocketMQ 5's gRPC clients, one for each listener in balsa.rocketmq.listen and on the same host. "+
+			"Empty means none. The default applies only beside the name server port 9876, and only if it is free.").
+		with(portList()),
 	brokerRow(rocketMQAdvertise, String, ReadOnly, "",
 		"The address of the gateway port that RocketMQ clients are given, one for each listener in "+
 			"balsa.rocketmq.listen. Defaults to the listener's host, or to the advertised Kafka host if the listener "+

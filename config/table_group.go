@@ -13,6 +13,16 @@ var groupSettings = []*Setting{
 	groupRow(FilterSQL, String, "", "A share group receives only the records whose headers match this SQL92 condition. Empty means no filter.").any(),
 	groupRow(FilterTags, String, "", "A share group receives only the records whose TAGS header has one of these values. Separate the values with two vertical bars. Empty means no filter.").any(),
 	groupRow(GroupQueues, List, "", "The AMQP queues, by topic name, that a share group may consume from. The group competes with the queues' other consumers.").any(),
+	groupRow(RocketMQOrdered, Boolean, "false",
+		"Whether RocketMQ's gRPC and POP consumers receive the messages of each message group in order, like "+
+			"RocketMQ's consumeMessageOrderly.").any(),
+	groupRow(RocketMQPopTopics, List, "",
+		"The topics that RocketMQ's remoting clients read with POP, if they leave the assignment to the broker.").any(),
+	groupRow(RocketMQRetries, Int, "16",
+		"How often RocketMQ's gRPC and POP consumers receive a message again before it goes to `%DLQ%GROUP`, like "+
+			"RocketMQ's retryMaxTimes.").with(between(0, 10000)),
+	groupRow(RocketMQRetryDelays, String, "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h",
+		"The delays before the retries of a gRPC push consumer. The last one repeats.").with(retryDelays()),
 	groupRow("errors.deadletterqueue.copy.record.enable", Boolean, "true",
 		"Whether a share group's dead-lettered records include the original key and value.").any(),
 	groupRow(DeadLetterTopic, String, "",

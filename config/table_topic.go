@@ -58,6 +58,12 @@ var topicSettings = []*Setting{
 	declared("balsa.queue", "Marks the topic as an AMQP queue and holds its declaration as JSON: `{\"durable\":true}`. It is set when the topic is created and never changes."),
 	topicRow(QueuePaused, Boolean, "false",
 		"Whether a queue delivers no messages. `balsa queue pause` sets it. Other topics ignore it.").any(),
+	topicRow(RocketMQPerm, Int, "6",
+		"What RocketMQ clients may do, like RocketMQ's perm: 2 is sending, 4 is receiving, and 6 is both. Other "+
+			"protocols ignore it.").with(oneOf("0", "2", "4", "6")),
+	topicRow(RocketMQWriteQueues, Int, "0",
+		"How many of the first partitions RocketMQ's producers use, like RocketMQ's writeQueueNums. 0 means all.").
+		with(atLeast(0)),
 	topicRow(RestoreHold, String, HoldNone,
 		"Set by a restore, and removed by `balsa backup resume`. With `expiry`, records, tombstones, group offsets and "+
 			"an unused queue do not expire. With `all`, nothing is compacted, dropped, dead-lettered or forwarded "+

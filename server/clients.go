@@ -9,6 +9,7 @@ import (
 	"github.com/balsa-broker/balsa/server/amqpconn"
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/grpc"
 	"github.com/balsa-broker/balsa/server/zeromq"
 )
 
@@ -94,7 +95,8 @@ func (s *Server) dismissClients() (remaining int) {
 
 // closeClients closes the connections of all clients. Requests in progress have drainTimeout to finish.
 func closeClients(
-	ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server, zeroMQ *zeromq.Server,
+	ctx context.Context, kafka *kafka.Server, amqp *amqpconn.Server, rocketMQ *rocketmq.Server, grpc *grpc.Server,
+	zeroMQ *zeromq.Server,
 ) {
 	// ZeroMQ senders repeat nothing, so that server has a longer limit of its own.
 	var all sync.WaitGroup
@@ -105,7 +107,12 @@ func closeClients(
 	drain, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	if rocketMQ != nil {
-		all.Go(func() { rocketMQ.Close(drain) })
+		all.Go(func() {
+			if grpc != nil {
+				grpc.Close(drain)
+			}
+			rocketMQ.Close(drain)
+		})
 	}
 	all.Go(func() { _ = kafka.Close(drain) }) // clients retry interrupted requests on another broker
 	all.Go(func() { _ = amqp.Close(drain) })

@@ -27,6 +27,8 @@ type Environment struct {
 	// Now is the wall clock. Timeouts and leases do not use it.
 	Now    func() time.Time
 	Timing timing.Settings
+	// RenewalSpeedup is pop.Options.Speedup.
+	RenewalSpeedup int
 
 	// These fields are described in cluster.Options.
 	BootID          string

@@ -6,6 +6,7 @@ import (
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/rocketmq/pop"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
@@ -19,7 +20,12 @@ func (s *Server) openGateway(node *cluster.Node) (err error) {
 
 	s.rocketMQServices = &gateway.RocketMQServices{
 		Queues: s.queues, Reader: reader.New(node, s.queues.Waker), Search: search.New(node, s.queues.Keys, s.memory),
+		Pop: s.pop,
 	}
+	s.pop.Start(pop.Options{
+		Node: node, Shares: s.shares, Groups: s.groups, Reader: s.rocketMQServices.Reader, Waker: s.queues.Waker,
+		Speedup: s.env.RenewalSpeedup,
+	})
 	s.gateway, err = gateway.New(gateway.Options{
 		Guard: s.guard, Quotas: s.listener.Quotas(), Memory: s.memory, Schemas: s.queues.Schemas,
 		Drops: s.queues.Drops, Usage: s.usage.Load(),

@@ -62,11 +62,13 @@ func (s *Server) logReady(node *cluster.Node) {
 		amqp = append(amqp, socket.Addr().String())
 	}
 	rocketMQ := strings.Join(s.nameServers, ",")
+	grpc := strings.Join(s.grpcAddresses, ",")
 	s.mu.Unlock()
 	status := node.Status()
 	s.o.Logger.Info("The broker is ready", "took", elapsed(s.began), "cluster", status.ClusterID,
 		"replicas", status.Replicas, "failed_replicas", len(status.Failed),
-		"advertised", strings.Join(advertised, ","), "amqp", strings.Join(amqp, ","), "rocketmq", rocketMQ)
+		"advertised", strings.Join(advertised, ","), "amqp", strings.Join(amqp, ","), "rocketmq", rocketMQ,
+		"rocketmq_grpc", grpc)
 }
 
 // logSharedAddresses warns of live brokers that advertise one of this broker's addresses.

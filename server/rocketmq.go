@@ -8,7 +8,9 @@ import (
 
 	"github.com/balsa-broker/balsa/cluster"
 	"github.com/balsa-broker/balsa/config"
+	"github.com/balsa-broker/balsa/internal/loglevel"
 	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/grpc"
 )
 
 // vipOffset is how far the port of the VIP channel is below the gateway's port. Java's client before 4.5.1 uses it.
@@ -62,6 +64,14 @@ func (s *Server) openRocketMQPorts(list []config.RocketMQListener) (p rocketMQPo
 
 // tryRocketMQ checks that the RocketMQ ports can be opened, if they are configured explicitly.
 func (s *Server) tryRocketMQ() error {
+	if _, explicit := s.o.Config.RocketMQGRPCListeners(); explicit {
+		sockets, err := s.listenGRPC()
+		(&rocketMQPorts{sockets: sockets}).close()
+		if err != nil {
+			return err
+		}
+	}
+
 	list, explicit := s.o.Config.RocketMQListeners()
 	if !explicit {
 		return nil
@@ -102,6 +112,43 @@ func (s *Server) listenRocketMQ() (rocketMQPorts, error) {
 	return ports, nil
 }
 
+// listenGRPC opens the ports for gRPC. The default port is optional, because many other servers use it.
+func (s *Server) listenGRPC() (sockets []namedSocket, _ error) {
+	list, explicit := s.o.Config.RocketMQGRPCListeners()
+	for _, l := range list {
+		socket, err := s.env.listen("set", l.Address)
+		e, isSetting := errors.AsType[*SettingError](err)
+		switch {
+		case err == nil:
+			sockets = append(sockets, namedSocket{socket, l.Name})
+		case !explicit && isSetting:
+			s.o.Logger.Warn("this broker has no port for RocketMQ's gRPC clients; set "+config.RocketMQGRPC,
+				"address", l.Address, "err", e.Problem)
+		case isSetting:
+			e.Value = config.RocketMQGRPC + "=" + portOf(l.Address)
+			fallthrough
+		default:
+			(&rocketMQPorts{sockets: sockets}).close()
+			return nil, err
+		}
+	}
+	return sockets, nil
+}
+
+// serveGRPC opens the ports for gRPC, after serveRocketMQ. The caller holds mu.
+func (s *Server) serveGRPC() error {
+	sockets, err := s.listenGRPC()
+	if err != nil {
+		return err
+	}
+	s.grpc = grpc.New(s.rocketMQ, s.config, loglevel.For(s.o.Logger, loglevel.RocketMQ))
+	for _, l := range sockets {
+		s.grpcAddresses = append(s.grpcAddresses, l.Addr().String())
+		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.grpc.Protocol()))
+	}
+	return nil
+}
+
 // serveRocketMQ creates the RocketMQ server and opens its ports. A broker without such ports needs the server too,
 // because other gateways read the partitions that it leads. The caller holds mu.
 func (s *Server) serveRocketMQ(node *cluster.Node) error {
@@ -123,7 +170,7 @@ func (s *Server) serveRocketMQ(node *cluster.Node) error {
 	for _, l := range ports.sockets {
 		s.ports = append(s.ports, s.listener.Listen(l.Listener, l.name, s.rocketMQ.Protocol()))
 	}
-	return nil
+	return s.serveGRPC()
 }
 
 // rocketMQServer returns nil until the broker serves clients.
@@ -142,4 +189,14 @@ func (s *Server) RocketMQAddress() string {
 		return ""
 	}
 	return s.nameServers[0]
+}
+
+// RocketMQGRPCAddress is like RocketMQAddress for the gRPC clients of RocketMQ 5.
+func (s *Server) RocketMQGRPCAddress() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.grpcAddresses) == 0 {
+		return ""
+	}
+	return s.grpcAddresses[0]
 }

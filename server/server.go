@@ -33,6 +33,7 @@ import (
 	"github.com/balsa-broker/balsa/server/kafka"
 	"github.com/balsa-broker/balsa/server/listener"
 	"github.com/balsa-broker/balsa/server/rocketmq"
+	"github.com/balsa-broker/balsa/server/rocketmq/grpc"
 	"github.com/balsa-broker/balsa/server/zeromq"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/backup"
@@ -45,6 +46,7 @@ import (
 	"github.com/balsa-broker/balsa/service/mirror"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/share"
+	"github.com/balsa-broker/balsa/service/rocketmq/pop"
 	"github.com/balsa-broker/balsa/service/schema"
 	"github.com/balsa-broker/balsa/service/schema/validate"
 	"github.com/balsa-broker/balsa/service/storemaint"
@@ -102,6 +104,7 @@ type Server struct {
 	locks            *lock.Coordinator
 	queues           *queue.Service
 	shares           *share.Service
+	pop              *pop.Service
 	mirrors          atomic.Pointer[mirror.Service]     // nil until the node has started
 	links            atomic.Pointer[link.Service]       // nil until the node has started
 	bucket           *s3.Store                          // nil unless the object store is a bucket
@@ -142,6 +145,9 @@ type Server struct {
 	amqpSockets []namedSocket
 	rocketMQ    *rocketmq.Server
 	nameServers []string // the addresses of the RocketMQ listeners
+
+	grpc          *grpc.Server
+	grpcAddresses []string
 }
 
 // Start starts a broker and returns before it is ready. HTTP starts first, so that the startup can be monitored. The
@@ -264,7 +270,8 @@ func (s *Server) startNode(ctx context.Context, advertised []meta.Listener) erro
 	}
 	s.txn = txn.New(txn.Options{Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry})
 	s.queues = queue.New(queue.Options{Logger: s.o.Logger, Memory: s.memory, Drops: s.drops})
-	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues})
+	s.pop = pop.New()
+	s.shares = share.New(share.Options{Logger: s.o.Logger, Queues: s.queues, Guest: s.pop.Guest})
 	s.groups = group.New(group.Options{
 		Config: s.config, Now: env.Now, Logger: s.o.Logger, Registerer: s.registry,
 		Transactions: s.txn, Shares: s.shares,
@@ -552,7 +559,7 @@ func (s *Server) stop(ctx context.Context) error {
 	s.stopping.Store(true)
 	s.cancel()
 	s.mu.Lock()
-	kafka, amqp, rocketMQ, ports := s.kafka, s.amqp, s.rocketMQ, s.ports
+	kafka, amqp, rocketMQ, grpc, ports := s.kafka, s.amqp, s.rocketMQ, s.grpc, s.ports
 	s.releaseKafkaPorts()
 	s.mu.Unlock()
 	node := s.node.Load()
@@ -563,7 +570,7 @@ func (s *Server) stop(ctx context.Context) error {
 		p.Close()
 	}
 	if kafka != nil {
-		closeClients(ctx, kafka, amqp, rocketMQ, s.zeroMQ.Load())
+		closeClients(ctx, kafka, amqp, rocketMQ, grpc, s.zeroMQ.Load())
 	}
 	if s.rocketMQServices != nil {
 		s.rocketMQServices.Reader.Close()
@@ -583,6 +590,7 @@ func (s *Server) stop(ctx context.Context) error {
 		errs = append(errs, node.Close(ctx))
 	}
 	if s.shares != nil {
+		s.pop.Close()
 		s.shares.Close()
 	}
 	if s.http != nil {

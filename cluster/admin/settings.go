@@ -118,6 +118,15 @@ func (r SettingsRules) Resolve(c SettingsChange) (values, stored map[string]*str
 func (r SettingsRules) command(
 	kind int8, name string, set map[string]*string, replaceAll bool,
 ) (cmd meta.Command, everywhere bool, err error) {
+	for _, setting := range config.RocketMQResourceSettings() {
+		if set[setting] != nil {
+			err = r.Image.NeedsLevel(meta.PopLevel, "The settings for RocketMQ clients")
+		}
+	}
+	if err != nil {
+		return nil, false, invalidConfig(err)
+	}
+
 	switch kind {
 	case ResourceTopic:
 		return r.topicCommand(name, set, replaceAll)
@@ -167,7 +176,8 @@ func (r SettingsRules) topicCommand(
 		err = r.Image.NeedsLevel(meta.StandbyLevel, "Paused queues")
 	}
 	everywhere = config.SchemaRulesOf(next) != t.Schema ||
-		next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints]
+		next[config.ZeroMQEndpoints] != t.Configs[config.ZeroMQEndpoints] ||
+		next[config.RocketMQPerm] != t.Configs[config.RocketMQPerm]
 	return meta.SetTopicConfigs{Topic: t.ID, Set: set, ReplaceAll: replaceAll}, everywhere, invalidConfig(err)
 }
 

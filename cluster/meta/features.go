@@ -44,11 +44,16 @@ const (
 	//	22 see LinksLevel
 	//	23 see StandbyLevel
 	//	24 see GrowthLevel
+	//	25 see PopLevel
 	FeatureBalsa = "balsa.version"
 )
 
 // BalsaLevel is the balsa.version of this version of Balsa.
-const BalsaLevel = 24
+const BalsaLevel = 25
+
+// PopLevel is the balsa.version that adds RocketMQ's POP consumers, and the settings of topics and groups for RocketMQ
+// clients. Older brokers could not apply the ledgers of those consumers, and would ignore the settings.
+const PopLevel = 25
 
 // StandbyLevel is the balsa.version from which queues can be mirrored with their messages, and paused. Older brokers
 // could not apply the ledger's commands.

@@ -44,6 +44,12 @@ const (
 	KindRocketMQRead Kind = 97 // read messages or offsets of a partition
 )
 
+// The calls for RocketMQ's POP consumers. They need balsa.version 25.
+const (
+	KindPop      Kind = 100 // take or settle the messages of a group at a partition's leader
+	KindPopState Kind = 101 // ask about a group's offset, its backlog or its live consumers
+)
+
 // KindWake names partitions that have changed, and for which the receiver's pulls or stream consumers are waiting.
 const KindWake Kind = 98
 

@@ -3,8 +3,11 @@ package rocketmq
 import (
 	"encoding/base64"
 	"fmt"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Requests for the name server's table of settings.
@@ -52,9 +55,45 @@ type GroupConfig struct {
 	NotifyMembers bool   `json:"notifyConsumerIdsChangedEnable"`
 	RetryQueues   int32  `json:"retryQueueNums"`
 	MaxRetries    int32  `json:"retryMaxTimes"`
+	Ordered       bool   `json:"consumeMessageOrderly"`
+
+	RetryPolicy RetryPolicy `json:"groupRetryPolicy,omitzero"`
 }
 
-// DefaultGroupConfig returns the settings that every group has.
+// RetryPolicy has the delays of a group's retries, in milliseconds. The type selects one of the other fields.
+type RetryPolicy struct {
+	Type       string `json:"type"`
+	Customized *struct {
+		Next []int64 `json:"next"`
+	} `json:"customizedRetryPolicy,omitempty"`
+	Exponential *struct {
+		Initial    int64 `json:"initial"`
+		Max        int64 `json:"max"`
+		Multiplier int64 `json:"multiplier"`
+	} `json:"exponentialRetryPolicy,omitempty"`
+}
+
+// Delays returns the delays up to the one that repeats, or nil if the policy names none.
+func (p RetryPolicy) Delays() (delays []time.Duration) {
+	const longest, steps = 365 * 24 * time.Hour, 32
+	add := func(millis float64) {
+		delays = append(delays, time.Duration(min(max(millis, 0), float64(longest.Milliseconds())))*time.Millisecond)
+	}
+	switch e := p.Exponential; {
+	case p.Type == "EXPONENTIAL" && e != nil:
+		for i := range steps {
+			add(min(float64(e.Initial)*math.Pow(float64(e.Multiplier), float64(i)), float64(e.Max)))
+		}
+		return slices.Compact(delays)
+	case p.Customized != nil:
+		for _, millis := range p.Customized.Next {
+			add(float64(millis))
+		}
+	}
+	return delays
+}
+
+// DefaultGroupConfig returns the settings of a new group.
 func DefaultGroupConfig(name string) GroupConfig {
 	return GroupConfig{
 		Name: name, Consumes: true, Broadcasts: true, NotifyMembers: true, RetryQueues: 1,

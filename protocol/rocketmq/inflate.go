@@ -12,6 +12,7 @@ const (
 	CompressionLZ4  = 0x100
 	CompressionZstd = 0x200
 	CompressionZlib = 0x300
+	CompressionGzip = 0x700 // Balsa's own number, for the bodies of gRPC clients
 )
 
 // Inflate decompresses a body with the method in sysFlag. It stops as soon as the result exceeds limit bytes.
@@ -21,6 +22,8 @@ func Inflate(body []byte, sysFlag int32, limit int) ([]byte, error) {
 	switch method := sysFlag & SysCompression; method {
 	case 0, CompressionZlib:
 		out, err = record.DecompressZlib(body, limit)
+	case CompressionGzip:
+		out, err = record.Decompress(record.CodecGzip, body, limit)
 	case CompressionLZ4:
 		out, err = record.Decompress(record.CodecLZ4, body, limit)
 	case CompressionZstd:

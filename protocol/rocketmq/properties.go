@@ -11,6 +11,7 @@ const MaxProperties = 1<<15 - 1
 // Names of properties.
 const (
 	PropertyKeys    = "KEYS"
+	PropertyGroup   = "__SHARDINGKEY" // the message group, within which an ordered consumer group keeps the order
 	PropertyTags    = "TAGS"
 	PropertyID      = "UNIQ_KEY"
 	PropertyWait    = "WAIT"

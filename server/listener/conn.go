@@ -3,6 +3,7 @@ package listener
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -115,7 +116,7 @@ func (c *Conn) readAhead() error {
 }
 
 // encrypt runs the TLS handshake. Afterwards c.Conn is the TLS connection.
-func (s *Server) encrypt(ctx context.Context, c *Conn) (*tlsconn.Conn, error) {
+func (c *Conn) encrypt(ctx context.Context, settings *tls.Config) (*tlsconn.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, auth.HandshakeTime)
 	defer cancel()
 
@@ -126,7 +127,7 @@ func (s *Server) encrypt(ctx context.Context, c *Conn) (*tlsconn.Conn, error) {
 		c.ahead = nil
 	}
 
-	tc := tlsconn.Server(below, s.o.Guard.ServerTLS(c.Listener))
+	tc := tlsconn.Server(below, settings)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}

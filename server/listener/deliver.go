@@ -1,6 +1,7 @@
 package listener
 
 import (
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,22 @@ func (c *Conn) Deliver(head, body []byte, recycle func([]byte)) (written int, er
 	return c.writeInPieces(head, rest)
 }
 
+// DeliverTo is like Deliver for a front end whose own writer leads to the connection, such as a stream of HTTP/2.
+func (c *Conn) DeliverTo(w io.Writer, body []byte) error {
+	pool := &c.s.o.Memory.Deliveries
+	if size := int64(cap(body)); size <= memory.Small || pool.Used() < pool.Limit()/4 {
+		pool.Add(size)
+		defer pool.Release(size)
+		_, err := w.Write(body)
+		return err
+	}
+
+	rest := c.Hold(body, nil)
+	defer rest.Close()
+	_, err := copyInPieces(w, nil, rest)
+	return err
+}
+
 func (c *Conn) writeWhole(head, body []byte) (int, error) {
 	c.BeginWrite()
 	defer c.EndWrite()
@@ -55,7 +72,10 @@ func (c *Conn) writeWhole(head, body []byte) (int, error) {
 func (c *Conn) writeInPieces(head []byte, rest *Unsent) (written int, err error) {
 	c.BeginWrite()
 	defer c.EndWrite()
+	return copyInPieces(c.Conn, head, rest)
+}
 
+func copyInPieces(w io.Writer, head []byte, rest *Unsent) (written int, err error) {
 	piece := pieces.Get().(*[memory.Small]byte)
 	defer pieces.Put(piece)
 	for len(head)+rest.Len() > 0 {
@@ -66,7 +86,7 @@ func (c *Conn) writeInPieces(head []byte, rest *Unsent) (written int, err error)
 			return written, err
 		}
 
-		n, err := c.Conn.Write(piece[:size+more])
+		n, err := w.Write(piece[:size+more])
 		written += n
 		if err != nil {
 			return written, err

@@ -144,7 +144,7 @@ func (p *httpPort) prepare(c *httpConn) {
 
 	if encrypted || demand == config.Required {
 		first := c.ahead
-		tc, err := p.s.encrypt(p.ctx, c.Conn)
+		tc, err := c.Conn.encrypt(p.ctx, p.s.o.Guard.ServerTLS(c.Conn.Listener))
 		if err != nil {
 			if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil {
 				_, _ = io.WriteString(c.Socket, answerWithoutTLS(first))

@@ -34,6 +34,9 @@ type Protocol struct {
 	// ChecksAdmission is set if Serve calls Conn.CheckAdmission, so that it can refuse a client in its own terms. The
 	// value of a port's first protocol applies to all.
 	ChecksAdmission bool
+	// GRPC is set for a port of gRPC clients, which negotiate HTTP/2 in TLS. Many use TLS by default without verifying
+	// the certificate, so a listener without TLS offers a self-signed one. Only the first protocol of a port can set it.
+	GRPC bool
 	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
 	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are
 	// optional, and are called only for the first protocol of a port.
@@ -238,12 +241,20 @@ func (p *Port) prepare(c *Conn) (_ *Protocol, err error) {
 		}
 	}
 
-	encrypted, err := c.wantsTLS(door.TLS, s.o.Config().ConnectionsMaxIdle())
+	demand := door.TLS
+	if p.protocols[0].GRPC {
+		demand = max(demand, config.Offered)
+	}
+	encrypted, err := c.wantsTLS(demand, s.o.Config().ConnectionsMaxIdle())
 	if err != nil {
 		return nil, err
 	}
-	if encrypted {
-		tc, err := s.encrypt(p.ctx, c)
+	if encrypted && door.TLS == config.Never {
+		if _, err := c.encrypt(p.ctx, selfSigned); err != nil {
+			return nil, err
+		}
+	} else if encrypted {
+		tc, err := c.encrypt(p.ctx, p.serverTLS())
 		if err != nil {
 			return nil, err
 		}

@@ -37,12 +37,20 @@ func (r *request) authenticate() error {
 	c := r.conn
 	r.identity = c.identity
 	r.session = c.session
+	if c.link != nil { // Link.Authenticate has run.
+		return nil
+	}
+	return r.authenticateAs(r.Text(wire.FieldAccessKey), r.SignedWith)
+}
+
+// authenticateAs is authenticate for a request that names a user, and has a signature.
+func (r *request) authenticateAs(user string, signedWith func(secret []byte) bool) error {
+	c := r.conn
 	if c.nc.Login == config.Never {
 		return nil
 	}
 
 	// Where a login is only offered, a client stays anonymous unless it signs as a user who has a secret.
-	user := r.Text(wire.FieldAccessKey)
 	if !c.signed && !c.loggedIn && !c.s.guard.HasSigningSecret(user) {
 		return nil
 	}
@@ -50,7 +58,7 @@ func (r *request) authenticate() error {
 		r.public, c.askedUnsigned = true, true // the limits on connections without a login still apply
 		return nil
 	}
-	err := r.checkSignature(user)
+	err := r.checkSignature(user, signedWith)
 	if err != nil && (user != "" || c.awaitsLogin()) {
 		c.stop() // the refusal is still written
 	}
@@ -65,9 +73,9 @@ func asksNameServer(code wire.Code) bool {
 // awaitsLogin reports whether the client must authenticate and has not done so. Only the reader goroutine may call it.
 func (c *conn) awaitsLogin() bool { return c.signed && !c.loggedIn }
 
-func (r *request) checkSignature(user string) error {
+func (r *request) checkSignature(user string, signedWith func(secret []byte) bool) error {
 	c := r.conn
-	id, err := c.s.guard.Signature(c.ctx, c.identity, user, r.SignedWith)
+	id, err := c.s.guard.Signature(c.ctx, c.identity, user, signedWith)
 	if err == nil {
 		err = c.s.guard.AdmitOn(c.ctx, c.nc.Listener, id)
 	}

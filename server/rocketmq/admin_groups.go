@@ -71,7 +71,7 @@ func (s *Server) groupNames(r *request, topic string) []string {
 func (s *Server) groupList(r *request) (reply, error) {
 	table := map[string]wire.GroupConfig{}
 	for _, group := range s.groupNames(r, "") {
-		table[group] = wire.DefaultGroupConfig(group)
+		table[group] = r.describeGroup(group)
 	}
 	return reply{body: wire.JSON(map[string]any{"subscriptionGroupTable": table, "dataVersion": noDataVersion})}, nil
 }
@@ -79,11 +79,11 @@ func (s *Server) groupList(r *request) (reply, error) {
 // noDataVersion is the version of the lists of topics and groups, which only RocketMQ's own brokers compare.
 var noDataVersion = map[string]int{"counter": 0, "timestamp": 0}
 
-// groupConfig serves GetSubscriptionGroup. Groups need no creation, so every name has the default settings.
+// groupConfig serves GetSubscriptionGroup. Groups need no creation, so every name has settings.
 func (s *Server) groupConfig(r *request) (reply, error) {
 	group := r.Text("group")
 	err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group)))
-	return reply{body: wire.JSON(wire.DefaultGroupConfig(group))}, err
+	return reply{body: wire.JSON(r.describeGroup(group))}, err
 }
 
 // topicGroups serves QueryTopicConsumers.
@@ -95,8 +95,8 @@ func (s *Server) topicGroups(r *request) (reply, error) {
 	return reply{body: wire.JSON(map[string]any{"groupList": s.groupNames(r, name)})}, nil
 }
 
-// updateGroup serves UpdateSubscriptionGroup. Groups have no settings, so it refuses those that would have an effect in
-// RocketMQ. It creates the retry topic, by which lists and resets know a group that has never had a consumer.
+// updateGroup serves UpdateSubscriptionGroup. It refuses the settings that would have an effect in RocketMQ, and have
+// none here. It creates the retry topic, by which lists and resets know a group that has never had a consumer.
 func (s *Server) updateGroup(r *request) (reply, error) {
 	want := wire.DefaultGroupConfig("")
 	c := want
@@ -106,10 +106,12 @@ func (s *Server) updateGroup(r *request) (reply, error) {
 	if err := cmp.Or(checkGroup(c.Name), r.authorize(r.onGroup(opRead, c.Name))); err != nil {
 		return reply{}, err
 	}
-	if !c.Consumes || !c.NotifyMembers || c.RetryQueues != want.RetryQueues || c.MaxRetries != want.MaxRetries {
+	if !c.Consumes || !c.NotifyMembers || c.RetryQueues != want.RetryQueues {
 		return reply{}, refuse(wire.SystemError, "Balsa accepts only the default values of consumeEnable, "+
-			"notifyConsumerIdsChangedEnable, retryQueueNums and retryMaxTimes; "+
-			"consumers set their own maxReconsumeTimes")
+			"notifyConsumerIdsChangedEnable and retryQueueNums")
+	}
+	if err := r.setGroup(&c); err != nil {
+		return reply{}, err
 	}
 	retries := r.onTopic(opWrite, wire.RetryPrefix+c.Name)
 	valid := checkOwner(c.Name) == nil && len(retries.Name) <= wire.MaxTopic

@@ -26,8 +26,8 @@ func checkTopicSettings(read, write, perm int64, attributes string) error {
 	switch {
 	case min(read, write) < 1 || max(read, write) > wire.MaxQueues:
 		return refuse(wire.SystemError, "readQueueNums and writeQueueNums must be from 1 to %d", wire.MaxQueues)
-	case perm&^wire.PermInherit != wire.PermRead|wire.PermWrite:
-		return refuse(wire.SystemError, "perm must be 6; use ACLs to restrict reading or writing")
+	case perm&^(wire.PermInherit|wire.PermRead|wire.PermWrite) != 0:
+		return refuse(wire.SystemError, "perm must be 0, 2, 4 or 6")
 	}
 	for attribute := range strings.SplitSeq(attributes, ",") {
 		// Every topic accepts all types of messages.
@@ -39,11 +39,12 @@ func checkTopicSettings(read, write, perm int64, attributes string) error {
 	return nil
 }
 
-// updateTopic serves UpdateAndCreateTopic. It creates a topic or adds partitions to it. Only the queues for writing
-// can receive messages, so their number applies, and all of them are readable.
+// updateTopic serves UpdateAndCreateTopic. It creates a topic, adds partitions to it, or limits its use. Only the queues
+// for writing can receive messages, so their number applies, and all partitions stay readable.
 func (s *Server) updateTopic(r *request) (reply, error) {
 	name, queues := r.Text("topic"), r.Int("writeQueueNums")
-	invalid := checkTopicSettings(r.Int("readQueueNums"), queues, r.IntOr("perm", 6), r.Text("attributes"))
+	perm := r.IntOr("perm", wire.PermRead|wire.PermWrite)
+	invalid := checkTopicSettings(r.Int("readQueueNums"), queues, perm, r.Text("attributes"))
 	t := r.topic(name)
 	right := r.onTopic(opCreate, name)
 	if t != nil && int(queues) > len(t.Partitions) {
@@ -59,24 +60,35 @@ func (s *Server) updateTopic(r *request) (reply, error) {
 	if err := cmp.Or(r.Err(), r.authorize(right), invalid); err != nil {
 		return reply{}, err
 	}
-	if read := r.Int("readQueueNums"); read != queues && !derived {
-		s.log.Warn("a topic has one number of queues, so writeQueueNums applies instead of readQueueNums",
-			"topic", name, "read_queues", read, "write_queues", queues)
-	}
-	switch {
-	case derived && (t != nil || strings.HasPrefix(name, wire.RetryPrefix)), t != nil &&
-		int(queues) == len(t.Partitions):
+	if derived && (t != nil || strings.HasPrefix(name, wire.RetryPrefix)) {
 		return reply{}, nil
+	}
+
+	if err := r.ensureQueues(name, t, int32(queues)); err != nil || derived {
+		return reply{}, err
+	}
+	if t = r.topic(name); t == nil {
+		return reply{}, noTopic(name)
+	}
+	if read := r.Int("readQueueNums"); int(read) != len(t.Partitions) {
+		s.log.Warn("all partitions of a topic stay readable, so readQueueNums has no effect",
+			"topic", name, "read_queues", read, "partitions", len(t.Partitions))
+	}
+	return reply{}, r.setTopicAccess(t, int(perm&^wire.PermInherit), int(queues))
+}
+
+// ensureQueues creates a topic if t is nil, or adds the partitions that it lacks.
+func (r *request) ensureQueues(name string, t *meta.Topic, queues int32) error {
+	switch {
 	case t == nil:
 		if err := checkNewTopic(name); err != nil {
-			return reply{}, err
+			return err
 		}
-		return reply{}, r.session.CreateRocketMQTopic(r.ctx, r.handler.name, name, int32(queues))
-	case int(queues) < len(t.Partitions):
-		return reply{}, refuse(wire.SystemError, "the topic %q has %d queues, and their number cannot be reduced",
-			name, len(t.Partitions))
+		return r.session.CreateRocketMQTopic(r.ctx, r.handler.name, name, queues)
+	case int(queues) > len(t.Partitions):
+		return r.session.GrowRocketMQTopic(r.ctx, r.handler.name, name, t, queues)
 	}
-	return reply{}, r.session.GrowRocketMQTopic(r.ctx, r.handler.name, name, t, int32(queues))
+	return nil
 }
 
 // deleteTopic serves DeleteTopicInBroker.
@@ -106,13 +118,15 @@ func (s *Server) describedTopic(r *request, name string) (t *meta.Topic, queues 
 // topicConfig serves GetTopicConfig.
 func (s *Server) topicConfig(r *request) (reply, error) {
 	name := r.Text("topic")
-	_, queues, err := s.describedTopic(r, name)
-	return reply{body: wire.JSON(describeTopic(name, queues))}, err
+	t, _, err := s.describedTopic(r, name)
+	return reply{body: wire.JSON(describeTopic(name, t))}, err
 }
 
-func describeTopic(name string, queues int) map[string]any {
+// describeTopic returns the settings of a topic. t is nil for a retry topic that does not exist yet.
+func describeTopic(name string, t *meta.Topic) map[string]any {
+	q := queuesIn(t, 1)
 	return map[string]any{
-		"topicName": name, "readQueueNums": queues, "writeQueueNums": queues, "perm": wire.PermRead | wire.PermWrite,
+		"topicName": name, "readQueueNums": q.Read, "writeQueueNums": q.Write, "perm": q.Perm,
 		"topicFilterType": "SINGLE_TAG", "topicSysFlag": 0, "order": false, "attributes": map[string]string{},
 	}
 }
@@ -121,11 +135,7 @@ func describeTopic(name string, queues int) map[string]any {
 func (s *Server) topicConfigs(r *request) (reply, error) {
 	table := map[string]any{}
 	for _, name := range s.topicNames(r) {
-		queues := 1
-		if t := r.topic(name); t != nil {
-			queues = len(t.Partitions)
-		}
-		table[name] = describeTopic(name, queues)
+		table[name] = describeTopic(name, r.topic(name))
 	}
 	return reply{body: wire.JSON(map[string]any{"topicConfigTable": table, "dataVersion": noDataVersion})}, nil
 }

@@ -96,7 +96,10 @@ func (s *Server) checkable(group string) (list []gateway.CheckReceiver) {
 		session := c.session
 		c.mu.Unlock()
 		if session.MayReceiveChecks(meta.PlainName(group)) {
-			list = append(list, gateway.CheckReceiver{Session: session, Host: c.gateway, Ask: c.askForDecision})
+			list = append(list, gateway.CheckReceiver{
+				Session: session, Host: c.gateway, Ask: c.askForDecision,
+				Doubtful: c.link != nil && !c.link.transacts.Load(),
+			})
 		}
 	}
 	return list
@@ -120,6 +123,9 @@ func (s *Server) startChecker(group string) context.CancelFunc {
 
 // askForDecision sends a check to a producer, and reports whether it could.
 func (c *conn) askForDecision(m *wire.Message) bool {
+	if c.link != nil {
+		return c.link.o.Check(m)
+	}
 	id := m.Properties.Text(wire.PropertyID)
 	return c.notify(wire.CheckTransactionState, m.Append(nil),
 		wire.Text("topic", m.Topic), wire.Text("bname", c.s.settings.BrokerName),

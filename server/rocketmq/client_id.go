@@ -35,7 +35,7 @@ func (s *Server) checkClientID(r *request, id string) error {
 
 // checkClientIDInCluster refuses an ID that is new to this broker, and that another user has announced to another one.
 func (s *Server) checkClientIDInCluster(r *request, id string) error {
-	if _, known := s.members.Owner(r.stored(id)); known {
+	if _, known := s.members.Owner(r.stored(id)); known || r.conn.link != nil { // Nothing is addressed to a link's ID.
 		return nil
 	}
 	settings := s.node.Config()

@@ -45,7 +45,8 @@ type conn struct {
 	remote  netip.AddrPort
 	gateway netip.AddrPort // this broker's address in message IDs
 	started time.Time
-	signed  bool // every request needs a signature
+	signed  bool  // every request needs a signature
+	link    *Link // nil unless another front end reads and writes the socket
 
 	ctx    context.Context // ends when the connection stops reading requests
 	cancel context.CancelFunc
@@ -86,7 +87,7 @@ type client struct {
 func newConn(s *Server, nc *listener.Conn) *conn {
 	c := &conn{
 		s: s, nc: nc, remote: addressOf(nc.RemoteAddr()), gateway: s.gatewayAddress(nc), started: time.Now(),
-		identity: nc.Identity, in: bufio.NewReaderSize(nc, readBuffer), pullSlots: make(chan struct{}, pullsAtOnce),
+		identity: nc.Identity,
 	}
 	c.signed = nc.Login == config.Required
 	c.changed.L = &c.mu
@@ -98,10 +99,11 @@ func newConn(s *Server, nc *listener.Conn) *conn {
 
 // openSession sets who the client is. Only the reader goroutine may call it.
 func (c *conn) openSession(id auth.Identity, revoked func(error)) {
-	session := c.s.o.Gateway.Open(gateway.Client{
-		FrontEnd: gateway.RocketMQ, Identity: id, Input: wholeFrames{c.nc.Memory}, Revoked: revoked,
-		Connection: c.name(),
-	})
+	client := gateway.Client{FrontEnd: gateway.RocketMQGRPC, Identity: id, Revoked: revoked, Connection: c.name()}
+	if c.link == nil {
+		client.FrontEnd, client.Input = gateway.RocketMQ, wholeFrames{c.nc.Memory}
+	}
+	session := c.s.o.Gateway.Open(client)
 	c.writer = session.Writer("")
 
 	c.mu.Lock()
@@ -290,7 +292,9 @@ func (c *conn) stop() {
 	c.changed.Broadcast()
 	c.mu.Unlock()
 	c.cancel()
-	_ = c.nc.SetReadDeadline(time.Unix(1, 0))
+	if c.link == nil {
+		_ = c.nc.SetReadDeadline(time.Unix(1, 0))
+	}
 }
 
 // kill closes the socket. It does not block, and may be called from any goroutine and more than once.

@@ -1,6 +1,7 @@
 package rocketmq
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"strconv"
@@ -109,7 +110,7 @@ func checkQueuedProperties(m *wire.Message) error {
 func partitionFor(m *send, t *meta.Topic) (int32, error) {
 	switch {
 	case m.partition < 0:
-		return rand.Int32N(int32(len(t.Partitions))), nil
+		return int32(cmp.Or(m.r.spread, rand.Uint32()) % uint32(queuesIn(t, 0).Write)), nil
 	case int(m.partition) >= len(t.Partitions):
 		return 0, refuse(wire.SystemError, "the topic %.200q has no queue %d", m.topic, m.partition)
 	}

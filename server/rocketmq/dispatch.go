@@ -67,6 +67,10 @@ type request struct {
 	// requestTime in handler.serve and request.later.
 	ctx context.Context
 
+	spread uint32 // if it is not 0, it selects the partition of a send that names none
+	// result, if set, receives the answer instead of the socket. Its capacity is 1.
+	result chan result
+
 	charged  int // the bytes that count towards conn.pendingBytes; guarded by conn.mu
 	answered atomic.Bool
 }
@@ -97,6 +101,12 @@ func (c *conn) handle(frame []byte) error {
 		c.receiveResponse(&r.Command)
 		return nil
 	}
+	return c.dispatch(r, len(frame))
+}
+
+// dispatch starts a request of the given size. An error ends the connection.
+func (c *conn) dispatch(r *request, size int) error {
+	s := c.s
 	if err := r.awaitLease(); err != nil {
 		return err
 	}
@@ -105,7 +115,7 @@ func (c *conn) handle(frame []byte) error {
 		r.handler = s.m.unknown
 	}
 	r.handler.requests.Inc()
-	c.admit(r, len(frame))
+	c.admit(r, size)
 	if err := s.start(r); err != nil {
 		r.answer(reply{}, err)
 	}
@@ -222,6 +232,10 @@ func (r *request) silent() bool {
 // answer responds with the error, or else with the reply. It never blocks, and may be called from any goroutine. Only
 // the first answer to a request counts.
 func (r *request) answer(re reply, err error) {
+	if r.result != nil {
+		r.handOver(re, err)
+		return
+	}
 	if err != nil {
 		re = r.refused(err)
 		if r.silent() {
@@ -240,9 +254,12 @@ func (r *request) answer(re reply, err error) {
 
 // respond ends the request with the frame that appendFrame appends, or without a response if appendFrame is nil.
 func (r *request) respond(appendFrame func(dst []byte) []byte) {
-	if r.answered.Swap(true) {
-		return
+	if !r.answered.Swap(true) {
+		r.end(appendFrame)
 	}
+}
+
+func (r *request) end(appendFrame func(dst []byte) []byte) {
 	c := r.conn
 	c.mu.Lock()
 	defer c.mu.Unlock()

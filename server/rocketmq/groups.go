@@ -20,13 +20,22 @@ func (s *Server) heartbeat(r *request) error {
 	if err := wire.ReadJSON(r.Body, &h); err != nil {
 		return err
 	}
+	err := s.join(r, &h)
+	if err == nil {
+		r.answer(reply{}, nil)
+	}
+	return err
+}
+
+// join sets the groups of the request's connection, and may change h.
+func (s *Server) join(r *request, h *wire.Heartbeat) error {
 	if err := s.checkClientID(r, h.ClientID); err != nil {
 		return err
 	}
 	if max(len(h.Consumers), len(h.Producers)) > members.MaxGroups {
 		return refuse(wire.SystemError, "a connection can belong to at most %d groups of each kind", members.MaxGroups)
 	}
-	if size := members.Size(&h); size > members.MaxBytes {
+	if size := members.Size(h); size > members.MaxBytes {
 		return refuse(wire.SystemError, "the connection's groups and subscriptions need %d bytes, and the limit is %d",
 			size, members.MaxBytes)
 	}
@@ -49,11 +58,10 @@ func (s *Server) heartbeat(r *request) error {
 	for i := range h.Producers {
 		h.Producers[i].Group = r.stored(h.Producers[i].Group)
 	}
-	if !s.members.Heartbeat(r.conn, r.identity.Principal, &h) {
+	if !s.members.Heartbeat(r.conn, r.identity.Principal, h) {
 		return foreignClientID(meta.PlainName(h.ClientID))
 	}
-	r.answer(reply{}, refused)
-	return nil
+	return refused
 }
 
 // unregister serves UnregisterClient. It affects only the request's own connection, so it needs no permission.
@@ -90,15 +98,21 @@ func (s *Server) consumerList(r *request) (reply, error) {
 	if err := cmp.Or(checkGroup(group), r.authorize(r.onGroup(opDescribe, group))); err != nil {
 		return reply{}, err
 	}
+	ids := s.clientIDs(r, group)
+	if len(ids) == 0 { // as in RocketMQ; Java's client then keeps its queues
+		return reply{}, refuse(wire.SystemError, "the group %q has no members", group)
+	}
+	return reply{body: wire.JSON(wire.ConsumerList{ClientIDs: ids})}, nil
+}
+
+// clientIDs returns the sorted IDs of a group's members.
+func (s *Server) clientIDs(r *request, group string) []string {
 	ids, _ := s.ownClientIDs(r.ctx, r.stored(group))
 	for _, known := range callAll(r.ctx, s, methodClientIDs, r.stored(group)) {
 		ids = append(ids, known...)
 	}
-	if len(ids) == 0 { // as in RocketMQ; Java's client then keeps its queues
-		return reply{}, refuse(wire.SystemError, "the group %q has no members", group)
-	}
 	slices.Sort(ids)
-	return reply{body: wire.JSON(wire.ConsumerList{ClientIDs: slices.Compact(ids)})}, nil
+	return slices.Compact(ids)
 }
 
 func (s *Server) ownClientIDs(_ context.Context, group string) (ids []string, _ error) {

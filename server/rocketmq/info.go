@@ -32,13 +32,18 @@ func (s *Server) Connections() (list []ConnectionInfo) {
 			ClientID: meta.PlainName(s.members.ClientID(c)), Connected: c.started,
 			Received: c.received.Load(), Sent: c.sent.Load(),
 		}
-		if client.known {
+		if c.link != nil {
+			info.Software = c.link.o.Software
+			info.Received, info.Sent = c.link.o.Traffic()
+		} else if client.known {
 			info.Software = wire.Software(client.language, client.version)
 		}
 		list = append(list, info)
 	}
 	slices.SortFunc(list, func(a, b ConnectionInfo) int { return cmp.Compare(a.Name, b.Name) })
-	return list
+
+	// Several clients of gRPC can share a connection.
+	return slices.CompactFunc(list, func(a, b ConnectionInfo) bool { return a.Name == b.Name })
 }
 
 // ConnectionCount returns the number of connections, without the cost of describing them.

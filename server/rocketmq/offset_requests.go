@@ -8,10 +8,6 @@ import (
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 )
 
-// youngBytes is the size below which a new group starts at the beginning of a partition that has deleted nothing.
-// RocketMQ does so while the first message is in memory, and programs that start their consumer last rely on it.
-const youngBytes = 1 << 30
-
 func offsetReply(offset int64) reply { return reply{fields: []wire.Field{wire.Int("offset", offset)}} }
 
 // committedOffset serves QueryConsumerOffset. Java's client 4.x takes any error for a missing offset and skips to the
@@ -39,7 +35,7 @@ func (s *Server) committedOffset(r *request) (reply, error) {
 		return notFound, nil
 	}
 	log, err := s.logs.Range(r.ctx, meta.PartitionKey{Topic: t.ID, Partition: int32(number)})
-	if log.Start == 0 && log.Bytes < youngBytes {
+	if log.Young() {
 		return offsetReply(0), err
 	}
 	return notFound, err

@@ -121,7 +121,7 @@ func (c *conn) ask(ctx context.Context, code wire.Code, body []byte, fields ...w
 }
 
 func (c *conn) requestLocked(request *wire.Command) bool {
-	if c.killed || len(c.out) > maxUnwrittenRequests {
+	if c.killed || c.link != nil || len(c.out) > maxUnwrittenRequests {
 		return false
 	}
 	c.opaque++

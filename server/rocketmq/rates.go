@@ -13,7 +13,9 @@ import (
 func (r *request) writerFor(group string) *gateway.Writer {
 	c := r.conn
 	r.session = r.session.ForGroup(group)
-	c.pauseReading(r.session.SendPause())
+	if c.link == nil { // For a link, the write waits or is refused.
+		c.pauseReading(r.session.SendPause())
+	}
 	c.writer.Switch(r.session, r.handler.name)
 	return c.writer
 }
@@ -26,6 +28,10 @@ func (c *conn) pauseReading(pause time.Duration) {
 	}
 
 	c.s.m.throttled.Add(pause.Seconds())
+	if c.link != nil { // Its calls wait for their turn instead, each until its own deadline.
+		c.link.pausedUntil = time.Now().Add(pause)
+		return
+	}
 	c.nc.Memory.Pause(false)
 	_ = retry.Sleep(c.ctx, pause) // the reader notices by itself that the connection has ended
 	c.nc.Memory.Pause(c.hasLargeFrame)

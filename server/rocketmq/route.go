@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/listener"
 )
@@ -151,41 +153,53 @@ func (s *Server) route(r *request) (reply, error) {
 	}
 	for i := range brokers {
 		b := &brokers[i]
-		b.WriteQueues, b.Perm = queues, wire.PermWrite
+		b.WriteQueues, b.Perm = queues.Write, queues.Perm&wire.PermWrite
 		if i == 0 {
-			b.ReadQueues, b.Perm = queues, wire.PermWrite|wire.PermRead
+			b.ReadQueues, b.Perm = queues.Read, queues.Perm
 		}
 		// Producers take the write queues of a new topic from the read queues of this one.
 		if name == wire.DefaultTopic {
-			b.ReadQueues, b.Perm = queues, b.Perm|wire.PermInherit
+			b.ReadQueues, b.Perm = queues.Read, b.Perm|wire.PermInherit
 		}
 	}
 	standard := r.Version >= wire.VersionStandardJSON || r.Bool("acceptStandardJsonOnly")
 	return reply{body: wire.Route(brokers, standard)}, nil
 }
 
-// queuesOf returns the number of queues in the route of a topic.
-func (s *Server) queuesOf(r *request, name string) (int, error) {
+// Route says how many queues of a topic clients use, and for what.
+type Route struct{ Read, Write, Perm int }
+
+// queuesIn returns the queues of a topic. If t is nil, it returns the given number.
+func queuesIn(t *meta.Topic, otherwise int) Route {
+	if t == nil {
+		return Route{otherwise, otherwise, wire.PermRead | wire.PermWrite}
+	}
+	settings := config.RocketMQTopic(t.Configs)
+	return Route{len(t.Partitions), settings.WriteQueues(len(t.Partitions)), settings.Perm()}
+}
+
+// queuesOf returns the queues in the route of a topic.
+func (s *Server) queuesOf(r *request, name string) (Route, error) {
 	switch name {
 	case wire.DefaultTopic:
 		if !s.node.Config().AutoCreateTopics() {
-			return 0, refuse(wire.TopicNotExist, "sends create no topics, because auto.create.topics.enable is false")
+			return Route{}, refuse(wire.TopicNotExist, "sends create no topics, because auto.create.topics.enable is false")
 		}
-		return defaultQueues, nil
+		return queuesIn(nil, defaultQueues), nil
 	case wire.ReplyTopic, wire.Cluster: // clients use these routes only to find the brokers
-		return 1, nil
+		return queuesIn(nil, 1), nil
 	}
 	if err := r.authorize(r.onTopic(opDescribe, name)); err != nil {
-		return 0, err
+		return Route{}, err
 	}
 	switch t := r.topic(name); {
 	case t == nil && strings.HasPrefix(name, wire.RetryPrefix): // it reads as empty until its first message
-		return 1, nil
+		return queuesIn(nil, 1), nil
 	case t == nil:
-		return 0, noTopic(name)
+		return Route{}, noTopic(name)
 	case len(t.Partitions) > wire.MaxQueues:
-		return 0, refuse(wire.SystemError, "RocketMQ clients can use topics with at most %d partitions", wire.MaxQueues)
+		return Route{}, refuse(wire.SystemError, "RocketMQ clients can use topics with at most %d partitions", wire.MaxQueues)
 	default:
-		return len(t.Partitions), nil
+		return queuesIn(t, 0), nil
 	}
 }

@@ -11,6 +11,7 @@ import (
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/server/rocketmq/traffic"
 	"github.com/balsa-broker/balsa/service/gateway"
+	"github.com/balsa-broker/balsa/service/queue/refusal"
 	"github.com/balsa-broker/balsa/service/rocketmq/records"
 )
 
@@ -247,8 +248,8 @@ func (m *send) inflate(w *gateway.Writer, maxBytes int) error {
 }
 
 func tooLargeFor(topic string) error {
-	return refuse(wire.MessageIllegal, "the message or batch is larger than max.message.bytes of the topic %.200q; "+
-		"raise it with `balsa topic alter`", topic)
+	return refusal.Errorf(refusal.TooLarge, "the message or batch is larger than max.message.bytes of the topic "+
+		"%.200q; raise it with `balsa topic alter`", topic)
 }
 
 // createForSend creates the topic of a send. The connection's later requests wait, so that its sends keep their order.
@@ -282,6 +283,10 @@ var messageIDs = sync.Pool{New: func() any { return new([]byte) }}
 // answerSent responds to a send whose messages are stored from the given position and offset on.
 func (r *request) answerSent(first wire.Position, partition int32, offset int64, count int, extra ...wire.Field) {
 	r.conn.s.traffic.Stored(r.send)
+	if r.result != nil {
+		r.handOver(reply{fields: append(extra, wire.Int("queueOffset", offset))}, nil)
+		return
+	}
 	buf := messageIDs.Get().(*[]byte)
 	ids := wire.AppendMessageIDs((*buf)[:0], r.conn.gateway, first, count)
 	response := r.Response(wire.Success)

@@ -55,13 +55,7 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 		level = firstRetryLevel + int64(max(m.Retries, 0))
 	}
 	m.Properties = withoutDelay(m.Properties).With(wire.PropertyDelayLevel, strconv.FormatInt(level, 10))
-	copied := position.Retry() || strings.HasPrefix(m.Topic, wire.DLQPrefix)
-	if m.Properties.Get(wire.PropertyRetryTopic) == nil || !copied {
-		m.Properties = m.Properties.With(wire.PropertyRetryTopic, m.Topic)
-	}
-	if m.Properties.Get(wire.PropertyOriginID) == nil {
-		m.Properties = m.Properties.With(wire.PropertyOriginID, wire.MessageID(m.StoreHost, m.Position))
-	}
+	rememberOrigin(&m)
 	m.Retries++
 	first, size := m.Properties.Text(wire.PropertyRetryTopic), len(m.Body)+len(m.Properties)
 
@@ -79,6 +73,17 @@ func (s *Server) copyFailed(r *request, group string, position wire.Position, le
 		return err
 	case <-r.ctx.Done():
 		return r.ctx.Err()
+	}
+}
+
+// rememberOrigin notes in a failed message where it first came from.
+func rememberOrigin(m *wire.Message) {
+	copied := m.Position.Retry() || strings.HasPrefix(m.Topic, wire.DLQPrefix)
+	if m.Properties.Get(wire.PropertyRetryTopic) == nil || !copied {
+		m.Properties = m.Properties.With(wire.PropertyRetryTopic, m.Topic)
+	}
+	if m.Properties.Get(wire.PropertyOriginID) == nil {
+		m.Properties = m.Properties.With(wire.PropertyOriginID, wire.MessageID(m.StoreHost, m.Position))
 	}
 }
 

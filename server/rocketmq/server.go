@@ -6,6 +6,7 @@
 package rocketmq
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,7 @@ type Logs interface {
 	StoreTime(ctx context.Context, t *meta.Topic, partition int32, offset int64) (int64, error)
 	FirstTime(meta.PartitionKey) int64
 	CheckFilter(reader.Filter) error
+	CheckExactFilter(reader.Filter) error
 }
 
 // Server serves RocketMQ clients. All methods are safe for concurrent use.
@@ -116,7 +118,7 @@ func New(o Options) (*Server, error) {
 		}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.handlers = s.m.count(coreHandlers, featureHandlers, monitoringHandlers)
+	s.handlers = s.m.count(coreHandlers, featureHandlers, popHandlers, monitoringHandlers)
 	s.offsets = offsets.New(s.askCoordinator, s.log)
 	s.members = members.New[*conn](s.membersChanged)
 	s.startFeatures()
@@ -143,6 +145,7 @@ func (s *Server) Protocol() listener.Protocol {
 // serveConn serves one client, and closes its connection before it returns.
 func (s *Server) serveConn(link *listener.Conn) {
 	c := newConn(s, link)
+	c.in, c.pullSlots = bufio.NewReaderSize(link, readBuffer), make(chan struct{}, pullsAtOnce)
 	if !s.conns.Add(c) {
 		c.kill()
 		return
@@ -162,6 +165,12 @@ func (s *Server) spawn(task func()) bool {
 		task()
 	})
 	return true
+}
+
+// Isolated reports whether the broker is cut off from the cluster.
+func (s *Server) Isolated() bool {
+	isolated, _ := s.node.Lease.Isolated()
+	return isolated
 }
 
 // watchIsolation closes all connections when the broker is cut off from the cluster, so that clients ask another name

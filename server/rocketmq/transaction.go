@@ -140,7 +140,7 @@ func (r *request) decide(d gateway.Decision) error {
 // to a check that an older broker has handled, because such a check names its own place in the check queue.
 func decidedOffset(r *request, halves, checks *meta.Topic) *int64 {
 	offset, position := r.IntOr("tranStateTableOffset", -1), wire.Position(r.IntOr("commitLogOffset", -1))
-	if offset < 0 || (checks != nil && position.Fits(checks.ID) && !position.Fits(halves.ID)) {
+	if offset < 0 || (checks != nil && position >= 0 && position.Fits(checks.ID) && !position.Fits(halves.ID)) {
 		return nil
 	}
 	return &offset

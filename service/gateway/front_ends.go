@@ -11,12 +11,13 @@ type FrontEnd string
 
 // The front ends.
 const (
-	Kafka    FrontEnd = "kafka"
-	AMQP     FrontEnd = "amqp"
-	AMQP10   FrontEnd = "amqp10"
-	RocketMQ FrontEnd = "rocketmq"
-	ZeroMQ   FrontEnd = "zeromq"
-	HTTP     FrontEnd = "http"
+	Kafka        FrontEnd = "kafka"
+	AMQP         FrontEnd = "amqp"
+	AMQP10       FrontEnd = "amqp10"
+	RocketMQ     FrontEnd = "rocketmq"
+	RocketMQGRPC FrontEnd = "rocketmq-grpc"
+	ZeroMQ       FrontEnd = "zeromq"
+	HTTP         FrontEnd = "http"
 )
 
 // traits are all the ways in which the gateway treats one protocol differently. The zero value is the strictest.
@@ -58,6 +59,7 @@ var frontEnds = map[FrontEnd]traits{
 		namesPartitions: true, window: maxWindow, patience: Patience, refusesChanges: true,
 		memoryPatience: 20 * time.Second,
 	},
+	RocketMQGRPC: {window: maxWindow, patience: Patience, refusesChanges: true, memoryPatience: 20 * time.Second},
 
 	// A PUSH socket gets no confirms, so its window is what a crash can lose.
 	ZeroMQ: {window: 4 << 20},

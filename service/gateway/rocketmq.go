@@ -7,9 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/balsa-broker/balsa/config"
+	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/auth"
 	"github.com/balsa-broker/balsa/service/queue"
 	"github.com/balsa-broker/balsa/service/queue/refusal"
+	"github.com/balsa-broker/balsa/service/rocketmq/pop"
 	"github.com/balsa-broker/balsa/service/rocketmq/reader"
 	"github.com/balsa-broker/balsa/service/rocketmq/search"
 )
@@ -19,6 +22,7 @@ type RocketMQServices struct {
 	Queues *queue.Service
 	Reader *reader.Reader
 	Search *search.Service
+	Pop    *pop.Service
 
 	creating singleflight.Group // by the qualified name of the topic
 	metering sync.Mutex         // makes the check of a pull's quota and the counting of its bytes one step
@@ -29,6 +33,19 @@ const rocketMQTime = 30 * time.Second
 
 func noRocketMQTopic(name string) error {
 	return refusal.Errorf(refusal.NotFound, "the topic %.200q does not exist", name)
+}
+
+func closedByPerm(topic, what string) error {
+	return refusal.Errorf(refusal.Forbidden, "the setting %s of the topic %.200q forbids %s", config.RocketMQPerm, topic, what)
+}
+
+// checkReadable refuses a delivery from a topic that an operator has closed to RocketMQ's consumers.
+func (s *Session) checkReadable(topic string) error {
+	t := s.space.RocketMQTopic(s.g.o.Image(), topic)
+	if t != nil && config.RocketMQTopic(t.Configs).Perm()&wire.PermRead == 0 {
+		return closedByPerm(topic, "receiving")
+	}
+	return nil
 }
 
 func (s *Session) toSend(topic string) auth.Right {

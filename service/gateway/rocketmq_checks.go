@@ -26,6 +26,8 @@ type CheckReceiver struct {
 	Session *Session
 	Host    netip.AddrPort // the store host of its messages
 	Ask     func(half *wire.Message) (sent bool)
+	// Doubtful is set if the producer may have no checker for transactions. It is then asked only if no other is there.
+	Doubtful bool
 }
 
 // MayReceiveChecks reports whether the client has the permission for a producer group. Any client can claim to be in a
@@ -133,8 +135,8 @@ func (g *Gateway) passCheck(
 	}
 
 	rand.Shuffle(len(producers), func(i, j int) { producers[i], producers[j] = producers[j], producers[i] })
-	for _, c := range producers {
-		if c.Ask(&m) {
+	for _, doubtful := range []bool{false, true} {
+		if slices.ContainsFunc(producers, func(c CheckReceiver) bool { return c.Doubtful == doubtful && c.Ask(&m) }) {
 			return nil
 		}
 	}

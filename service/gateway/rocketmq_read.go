@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/netip"
@@ -29,31 +30,45 @@ func (s *Session) PermitPull(ctx context.Context, request, group, topic string) 
 func (s *Session) Pull(
 	ctx context.Context, request, group string, q *reader.Request, buf []byte,
 ) (res reader.Result, pause time.Duration, err error) {
-	if err := s.PermitPull(ctx, request, group, q.Topic); err != nil {
+	if err := cmp.Or(s.PermitPull(ctx, request, group, q.Topic), s.checkReadable(q.Topic)); err != nil {
 		return res, 0, err
 	}
-	services := s.g.o.RocketMQ
-	res, err = services.Reader.TryRead(ctx, q, buf)
+	res, err = s.g.o.RocketMQ.Reader.TryRead(ctx, q, buf)
 	if err != nil || res.Count == 0 {
 		return res, 0, err
 	}
 	if err := s.permitCopies(request, q.Topic, res.Body); err != nil {
 		return reader.Result{}, 0, err
 	}
+	if pause, err = s.countPull(res.Count, len(res.Body)); err != nil {
+		return reader.Result{}, 0, err
+	}
+	return res, pause, nil
+}
+
+// countPull counts messages that were read, and returns the pause that they cause. It refuses them if the consumer quota
+// is used up.
+func (s *Session) countPull(messages, bytes int) (time.Duration, error) {
 	if !s.Metered() {
-		s.team.CountRead(res.Count, len(res.Body))
-		return res, 0, nil
+		s.team.CountRead(messages, bytes)
+		return 0, nil
 	}
 
 	// Many pulls wake at once, so others may have used up the quota during the read.
-	services.metering.Lock()
-	defer services.metering.Unlock()
-	if left := s.PullPause(); left > 0 {
-		over := &OverQuota{Quota: meta.QuotaConsumerRate, Pause: left}
-		return reader.Result{}, 0, refusal.Wrap(refusal.Throttled, over)
+	s.g.o.RocketMQ.metering.Lock()
+	defer s.g.o.RocketMQ.metering.Unlock()
+	if err := s.checkPullQuota(); err != nil {
+		return 0, err
 	}
-	s.team.CountRead(res.Count, len(res.Body))
-	return res, s.consumed.Charge(len(res.Body)), nil
+	s.team.CountRead(messages, bytes)
+	return s.consumed.Charge(bytes), nil
+}
+
+func (s *Session) checkPullQuota() error {
+	if left := s.PullPause(); left > 0 {
+		return refusal.Wrap(refusal.Throttled, &OverQuota{Quota: meta.QuotaConsumerRate, Pause: left})
+	}
+	return nil
 }
 
 // PullPause is like ReadPause, but also sees what the client's other connections have read since this one's last read.

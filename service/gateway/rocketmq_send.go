@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
+	"github.com/balsa-broker/balsa/config"
 	"github.com/balsa-broker/balsa/protocol/record"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
 	"github.com/balsa-broker/balsa/service/queue/message"
@@ -130,6 +131,9 @@ func (p *sentRecords) targets() ([]router.Target, error) {
 	p.to[0].Topic = p.w.s.rocketMQTopic(p.Topic)
 	if p.to[0].Topic == nil {
 		return nil, p.w.s.checkNotShared(p.Topic)
+	}
+	if !p.failed() && config.RocketMQTopic(p.to[0].Topic.Configs).Perm()&wire.PermWrite == 0 {
+		return nil, closedByPerm(p.Topic, "sending")
 	}
 	return p.to[:], nil
 }

@@ -19,6 +19,7 @@ import (
 //	write:  2, id (8 bytes), spans
 //	drop:   3, id (8 bytes)
 //	roster: 4, count, ids (8 bytes each). All other ledgers are dropped
+//	guest:  5, length and bytes of an item for the Guest. It needs meta.PopLevel
 //	spans:  count; for each: first - (last of the previous span, or 0) ±, last - first, status (1 byte),
 //	        and unless it is settled: deliveries, failures
 const (
@@ -28,6 +29,7 @@ const (
 	itemWrite  = 2
 	itemDrop   = 3
 	itemRoster = 4
+	itemGuest  = 5
 
 	// maxOffset is above every real offset, and leaves room for arithmetic without overflow.
 	maxOffset = 1 << 62
@@ -58,6 +60,10 @@ func appendRoster(b []byte, ids []uint64) []byte {
 		b = binary.BigEndian.AppendUint64(b, id)
 	}
 	return b
+}
+
+func appendGuest(b, item []byte) []byte {
+	return append(binary.AppendUvarint(append(b, itemGuest), uint64(len(item))), item...)
 }
 
 func appendString(b []byte, s string) []byte {
@@ -120,7 +126,7 @@ type ledgers map[uint64]*ledger
 // apply applies a frame. Any frame may be applied in any state, because a replica that copies a compacted log lacks the
 // older frames. The "whole" and "roster" items that made those frames obsolete then correct the replica's state. After
 // an error the ledgers must not be used.
-func (all ledgers) apply(frame []byte) error {
+func (all ledgers) apply(frame []byte, guest Guest) error {
 	r := &binfields.Reader{Rest: frame}
 	if v := r.Byte(); v != version {
 		return fmt.Errorf("%w: version %d", errCorrupt, v)
@@ -145,6 +151,10 @@ func (all ledgers) apply(frame []byte) error {
 				named[r.Uint64()] = true
 			}
 			maps.DeleteFunc(all, func(id uint64, _ *ledger) bool { return !named[id] })
+		case itemGuest:
+			if err := guest.Apply(r.Bytes(r.Count(r.Uvarint(), 1))); err != nil {
+				return err
+			}
 		default:
 			return fmt.Errorf("%w: item %d", errCorrupt, item)
 		}
@@ -156,13 +166,16 @@ func (all ledgers) apply(frame []byte) error {
 }
 
 // snapshot encodes all ledgers, or returns nil if there are none. Equal states give equal bytes.
-func (all ledgers) snapshot() []byte {
-	if len(all) == 0 {
+func (all ledgers) snapshot(guest Guest) []byte {
+	if len(all) == 0 && guest.Empty() {
 		return nil
 	}
 	b := []byte{version}
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		b = appendWhole(b, all[id])
+	}
+	if !guest.Empty() {
+		b = appendGuest(b, guest.Snapshot())
 	}
 	return b
 }

@@ -31,6 +31,7 @@ type leadership struct {
 	epoch int32
 	ctx   context.Context // canceled when this period ends
 	stop  context.CancelFunc
+	guest GuestLeader
 
 	mu      sync.Mutex                 // guards the following fields; taken after a share partition's mu
 	groups  map[string]*sharePartition // by group
@@ -79,9 +80,10 @@ func newLeadership(m *machine) *leadership {
 			l: l, group: committed.group, id: committed.id, ledger: committed.clone(), sessions: map[*Session]bool{},
 		}
 	}
-	if len(l.groups) > 0 {
+	if m.hasLedgers() {
 		l.grown = l.s.snapshotEvery // a snapshot may be due, because earlier leaders logged an unknown amount
 	}
+	l.guest = m.guest.Lead(Journal{l})
 	l.s.leads.Store(l, nil)
 	if dead {
 		l.s.tasks.Go(l.resumeDeadLetters)

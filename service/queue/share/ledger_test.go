@@ -43,7 +43,7 @@ func TestLikeAMapOfRecords(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		all, model := ledgers{}, map[int64]state{}
-		testkit.Must(t, all.apply(appendWhole([]byte{version}, &ledger{id: 7, group: "g"})))
+		testkit.Must(t, all.apply(appendWhole([]byte{version}, &ledger{id: 7, group: "g"}), noGuest{}))
 		for range 100 {
 			var spans []span
 			for range 1 + rnd.IntN(3) {
@@ -53,11 +53,11 @@ func TestLikeAMapOfRecords(t *testing.T) {
 					model[offset] = s.state
 				}
 			}
-			testkit.Must(t, all.apply(appendWrite([]byte{version}, 7, spans)))
+			testkit.Must(t, all.apply(appendWrite([]byte{version}, 7, spans), noGuest{}))
 			if rnd.IntN(10) == 0 {
-				snapshot := all.snapshot()
+				snapshot := all.snapshot(noGuest{})
 				all = ledgers{}
-				testkit.Must(t, all.apply(snapshot))
+				testkit.Must(t, all.apply(snapshot, noGuest{}))
 			}
 			l := all[7]
 			checkShape(t, l)
@@ -83,9 +83,9 @@ func TestRuleS5RoundPutsAnyReplicaRight(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		leader, replica := ledgers{}, ledgers{}
 		log := func(frame []byte, lost bool) {
-			testkit.Must(t, leader.apply(frame))
+			testkit.Must(t, leader.apply(frame, noGuest{}))
 			if !lost {
-				testkit.Must(t, replica.apply(frame))
+				testkit.Must(t, replica.apply(frame, noGuest{}))
 			}
 		}
 		change := func(lost bool) {
@@ -107,8 +107,8 @@ func TestRuleS5RoundPutsAnyReplicaRight(t *testing.T) {
 			}
 		}
 		log(appendRoster([]byte{version}, slices.Collect(maps.Keys(leader))), false)
-		if !bytes.Equal(leader.snapshot(), replica.snapshot()) {
-			t.Fatalf("seed %d:\n%x\n%x", seed, leader.snapshot(), replica.snapshot())
+		if !bytes.Equal(leader.snapshot(noGuest{}), replica.snapshot(noGuest{})) {
+			t.Fatalf("seed %d:\n%x\n%x", seed, leader.snapshot(noGuest{}), replica.snapshot(noGuest{}))
 		}
 	}
 }
@@ -126,14 +126,14 @@ func TestStoredFrame(t *testing.T) {
 	frame, err := hex.DecodeString(storedFrame)
 	testkit.Must(t, err)
 	all := ledgers{}
-	testkit.Must(t, all.apply(frame))
+	testkit.Must(t, all.apply(frame, noGuest{}))
 	once := state{open, 1, 0}
 	want := []span{{first: 10, last: 11, state: once}, {first: 14, last: 14, state: once}, {first: 15, last: 15, state: state{rejected, 3, 2}}, {first: 16, last: 19, state: once}}
 	if l := all[1]; len(all) != 1 || l.group != "a" || l.next != 20 || !slices.Equal(l.spans, want) {
 		t.Errorf("%d ledgers, the first is %+v", len(all), l)
 	}
 	for name, bad := range map[string][]byte{"a later version": {version + 1}, "a later item": {version, 5}, "cut off": frame[:len(frame)-1], "empty": nil} {
-		if err := (ledgers{}).apply(bad); !errors.Is(err, errCorrupt) {
+		if err := (ledgers{}).apply(bad, noGuest{}); !errors.Is(err, errCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -145,13 +145,13 @@ func FuzzFrame(f *testing.F) {
 	f.Add(frame)
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		all, again := ledgers{}, ledgers{}
-		if all.apply(frame) != nil || len(all) == 0 {
+		if all.apply(frame, noGuest{}) != nil || len(all) == 0 {
 			return
 		}
 		for _, l := range all {
 			checkShape(t, l)
 		}
-		if err := again.apply(all.snapshot()); err != nil || !bytes.Equal(again.snapshot(), all.snapshot()) {
+		if err := again.apply(all.snapshot(noGuest{}), noGuest{}); err != nil || !bytes.Equal(again.snapshot(noGuest{}), all.snapshot(noGuest{})) {
 			t.Fatalf("the snapshot gives other ledgers: %v", err)
 		}
 	})

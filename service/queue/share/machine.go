@@ -17,6 +17,7 @@ type machine struct {
 
 	mu      sync.Mutex // guards the following fields
 	ledgers ledgers
+	guest   Guest
 	log     *partition.Partition // nil unless this replica leads
 	epoch   int32
 	lead    *leadership // nil until a share group uses the partition in this epoch
@@ -28,27 +29,29 @@ var _ partition.Shares = (*machine)(nil)
 func (m *machine) Apply(frame []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ledgers.apply(frame)
+	return m.ledgers.apply(frame, m.guest)
 }
 
 // Snapshot encodes all ledgers.
 func (m *machine) Snapshot() []byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ledgers.snapshot()
+	return m.ledgers.snapshot(m.guest)
 }
 
 // Restore replaces all ledgers.
 func (m *machine) Restore(state []byte) error {
 	restored := ledgers{}
+	guest := m.s.newGuest(m.key)
 	if len(state) > 0 {
-		if err := restored.apply(state); err != nil {
+		if err := restored.apply(state, guest); err != nil {
 			return err
 		}
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.ledgers = restored
+	m.guest = guest
 	return nil
 }
 
@@ -63,10 +66,13 @@ func (m *machine) Leads(p *partition.Partition, leading bool, epoch int32) {
 	if leading {
 		m.log = p
 	}
-	if leading && len(m.ledgers) > 0 { // the previous leader may have left records to dead-letter
+	if leading && m.hasLedgers() { // the previous leader may have left records to dead-letter
 		m.lead = newLeadership(m)
 	}
 }
+
+// hasLedgers must be called with m.mu held.
+func (m *machine) hasLedgers() bool { return len(m.ledgers) > 0 || !m.guest.Empty() }
 
 // leading returns m.lead, creating it if necessary. It returns nil if this replica is not the leader.
 func (m *machine) leading() *leadership {

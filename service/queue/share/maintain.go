@@ -75,6 +75,7 @@ func (l *leadership) logSnapshots() {
 		}
 		b.mu.Unlock()
 	}
+	size += l.guest.LogSnapshot()
 	l.submit(func(c *commit) {
 		var ids []uint64
 		for _, b := range l.groups {

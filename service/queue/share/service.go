@@ -55,6 +55,8 @@ type Options struct {
 	Queues *queue.Service
 	// Store appends a batch to a partition of a dead-letter topic. The default is Queues.Store.
 	Store func(context.Context, meta.PartitionKey, record.Batch) error
+	// Guest, if set, returns the empty guest of a replica.
+	Guest func(meta.PartitionKey) Guest
 	// LetterWait limits how long the response to a rejection waits for the write to the dead-letter topic. The default
 	// is one second.
 	LetterWait time.Duration
@@ -70,6 +72,8 @@ type Service struct {
 	log    *slog.Logger
 	queues *queue.Service
 	store  func(context.Context, meta.PartitionKey, record.Batch) error
+
+	newGuest func(meta.PartitionKey) Guest
 
 	node        *cluster.Node // set before s.started is closed
 	coordinator Coordinator   // set before s.started is closed
@@ -100,6 +104,10 @@ func New(o Options) *Service {
 		o.Store = o.Queues.Store
 	}
 	s := &Service{log: o.Logger, queues: o.Queues, store: o.Store, started: make(chan struct{})}
+	s.newGuest = o.Guest
+	if o.Guest == nil {
+		s.newGuest = func(meta.PartitionKey) Guest { return noGuest{} }
+	}
 	s.letterWait = cmp.Or(o.LetterWait, time.Second)
 	s.maintainEvery = cmp.Or(o.MaintainEvery, 10*time.Second)
 	s.snapshotEvery = cmp.Or(o.SnapshotEvery, 1<<20)
@@ -109,7 +117,8 @@ func New(o Options) *Service {
 
 // Machine returns the share group state machine for a replica that is being opened. It is cluster.Options.Shares.
 func (s *Service) Machine(t *meta.Topic, p int32) partition.Shares {
-	return &machine{s: s, key: meta.PartitionKey{Topic: t.ID, Partition: p}, topic: t.Name, queue: t.HasLedger(), ledgers: ledgers{}}
+	key := meta.PartitionKey{Topic: t.ID, Partition: p}
+	return &machine{s: s, key: key, topic: t.Name, queue: t.HasLedger(), ledgers: ledgers{}, guest: s.newGuest(key)}
 }
 
 // Start makes the service serve sessions and other brokers.

@@ -9,6 +9,7 @@ package wake
 import (
 	"time"
 
+	"github.com/balsa-broker/balsa/cluster/meta"
 	clusterwire "github.com/balsa-broker/balsa/cluster/wire"
 	"github.com/balsa-broker/balsa/service/queue/host"
 )
@@ -24,7 +25,9 @@ type Waker struct {
 }
 
 // New returns the Waker of a broker.
-func New(h *host.Host) *Waker { return &Waker{h: h} }
+func New(h *host.Host) *Waker {
+	return &Waker{h: h, wants: wants{byKey: map[meta.PartitionKey]*want{}, due: map[int32][]byte{}}}
+}
 
 // Start begins to receive wake-ups.
 func (r *Waker) Start() { r.h.Node.OnCall(clusterwire.KindWake, r.serveWake) }

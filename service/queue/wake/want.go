@@ -32,9 +32,6 @@ func (r *Waker) Want(key meta.PartitionKey, gateway int32, changed <-chan struct
 	x, until := &r.wants, time.Now().Add(wait)
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.byKey == nil {
-		x.byKey, x.due = map[meta.PartitionKey]*want{}, map[int32][]byte{}
-	}
 	select {
 	case <-changed: // an existing want may already be waiting for the change after this one
 		r.wakeLocked(gateway, key)
@@ -51,6 +48,13 @@ func (r *Waker) Want(key meta.PartitionKey, gateway int32, changed <-chan struct
 	if until.After(w.until) {
 		w.until = until
 	}
+}
+
+// Wake wakes a gateway now, for a change that the partition's channel does not report.
+func (r *Waker) Wake(key meta.PartitionKey, gateway int32) {
+	r.wants.mu.Lock()
+	defer r.wants.mu.Unlock()
+	r.wakeLocked(gateway, key)
 }
 
 func (r *Waker) awaitChange(key meta.PartitionKey, w *want, changed <-chan struct{}, wait time.Duration) {

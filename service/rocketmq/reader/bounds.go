@@ -19,6 +19,13 @@ type Range struct {
 	Bytes      int64
 }
 
+// youngBytes is the size below which a new group starts at the beginning of a partition that has deleted nothing.
+// RocketMQ does so while the first message is in memory, and programs that start their consumer last rely on it.
+const youngBytes = 1 << 30
+
+// Young reports whether a new group reads the partition from its beginning.
+func (r Range) Young() bool { return r.Start == 0 && r.Bytes < youngBytes }
+
 // Bounds is a Range with the timestamps of its first and its last record. They are -1 if there are no records.
 type Bounds struct {
 	Range

@@ -23,6 +23,15 @@ func (r *Reader) CheckFilter(f Filter) error {
 	return err
 }
 
+// CheckExactFilter is CheckFilter for clients that do not compare the tags again.
+func (r *Reader) CheckExactFilter(f Filter) error {
+	compiled, err := r.filters.compile(f)
+	if compiled == nil && !f.SQL && strings.TrimSpace(f.Expression) != "" {
+		_, err = filter.Tags(f.Expression)
+	}
+	return err
+}
+
 // filters caches compiled filters. Its methods may be called concurrently, and the zero value is empty.
 type filters struct {
 	mu       sync.Mutex // guards the fields below

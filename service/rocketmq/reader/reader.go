@@ -129,6 +129,12 @@ func (r *Reader) TryRead(ctx context.Context, q *Request, buf []byte) (Result, e
 	return res, err
 }
 
+// Scan is TryRead for a replica that the caller knows to be the leader, and an offset that is within its log. It sets no
+// Result.Changed, and appends the messages to buf.
+func (r *Reader) Scan(p *partition.Partition, q *Request, buf []byte) (Result, error) {
+	return r.scan(p, q, p.LastStableOffset(), false, buf)
+}
+
 // readUnwritten answers for a partition that this broker leads and that was never written, without loading its replica.
 // Any other offset than 0 is out of range, which only the replica can confirm.
 func (r *Reader) readUnwritten(q *Request) (res Result, ok bool) {
