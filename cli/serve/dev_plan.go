@@ -180,6 +180,7 @@ func (p *devPlan) options(id int) (server.Options, error) {
 		if other == id {
 			p.adjustAMQP(at, id)
 			p.adjustRocketMQ(at, id)
+			p.adjustGRPC(at, id)
 			maps.Copy(static, at)
 		} else {
 			join = append(join, cmp.Or(at["balsa.gossip.advertise"], at["balsa.gossip.listen"]))

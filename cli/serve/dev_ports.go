@@ -15,7 +15,7 @@ var devPortSteps = map[string]int{
 	"listeners": 1, "advertised.listeners": 1, "balsa.http.listen": 1, "balsa.schema.listen": 1,
 	"balsa.cluster.listen": 2, "balsa.cluster.advertise": 2, "balsa.gossip.listen": 2, "balsa.gossip.advertise": 2,
 	"balsa.amqp.listen":     0, // Only the first broker has an AMQP port.
-	"balsa.rocketmq.listen": 1, "balsa.rocketmq.gateway.port": 10,
+	"balsa.rocketmq.listen": 1, "balsa.rocketmq.gateway.port": 10, config.RocketMQGRPC: 1,
 }
 
 // addresses returns a broker's values for the settings in devPortSteps.
@@ -77,6 +77,18 @@ func (p *devPlan) adjustRocketMQ(addresses map[string]string, id int) {
 		delete(addresses, gateway)
 	case !portIsFree(addresses[listen]) || !portIsFree("127.0.0.1:"+addresses[gateway]):
 		addresses[listen] = ""
+	}
+}
+
+// adjustGRPC makes the default gRPC port optional. It must follow adjustRocketMQ.
+func (p *devPlan) adjustGRPC(addresses map[string]string, id int) {
+	port := addresses[config.RocketMQGRPC]
+	switch {
+	case p.isGiven(config.RocketMQGRPC):
+	case p.isGiven("balsa.rocketmq.listen") || (id == 1 && p.offset == 0): // The broker's own default applies.
+		delete(addresses, config.RocketMQGRPC)
+	case p.isGiven("balsa.schema.listen") || !portIsFree("127.0.0.1:"+port):
+		addresses[config.RocketMQGRPC] = ""
 	}
 }
 

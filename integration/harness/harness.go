@@ -39,6 +39,8 @@ type Options struct {
 	Listeners []string
 	// RocketMQ gives each broker its own ports for RocketMQ clients. Without it, brokers compete for the default ports.
 	RocketMQ bool
+	// GRPC adds a port for the clients of RocketMQ 5. It needs RocketMQ, and a binary that has that protocol.
+	GRPC bool
 	// Launcher, if set, starts each broker's process, also after a restart.
 	Launcher Launcher
 
@@ -64,6 +66,7 @@ type Node struct {
 	Log                                          string // the broker's log file, which is kept across restarts
 	// NameServerAddr and GatewayAddr are the addresses for RocketMQ clients, if Options.RocketMQ is set.
 	NameServerAddr, GatewayAddr string
+	GRPCAddr                    string // if Options.GRPC is set
 	// Listeners maps each name in Options.Listeners, except the first, to its address.
 	Listeners map[string]string
 	// Wrap is an optional command line that precedes the binary, such as strace.

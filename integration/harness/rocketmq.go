@@ -26,6 +26,17 @@ func (n *Node) addRocketMQPorts() error {
 	}
 	n.NameServerAddr = net.JoinHostPort(host, strconv.Itoa(nameServer))
 	n.GatewayAddr = net.JoinHostPort(host, strconv.Itoa(gateway))
+	if !n.c.o.GRPC {
+		return nil
+	}
+
+	ports := []int{8081}
+	if n.c.o.Net == nil && n.c.o.Containers == nil {
+		if ports, err = FreePorts(1); err != nil {
+			return err
+		}
+	}
+	n.GRPCAddr = net.JoinHostPort(host, strconv.Itoa(ports[0]))
 	return nil
 }
 
@@ -53,7 +64,11 @@ func (n *Node) rocketMQSettings() []string {
 		listen = "SASL_SSL://" + listen
 	}
 	_, port, _ := net.SplitHostPort(n.GatewayAddr)
-	return []string{"balsa.rocketmq.listen=" + listen, "balsa.rocketmq.gateway.port=" + port}
+	settings := []string{"balsa.rocketmq.listen=" + listen, "balsa.rocketmq.gateway.port=" + port}
+	if _, port, err := net.SplitHostPort(n.GRPCAddr); err == nil {
+		settings = append(settings, "balsa.rocketmq.grpc.port="+port)
+	}
+	return settings
 }
 
 // NameServers returns the name server addresses of all brokers, in the format of NAMESRV_ADDR.
@@ -61,6 +76,15 @@ func (c *Cluster) NameServers() string {
 	var all []string
 	for _, n := range c.Nodes {
 		all = append(all, n.NameServerAddr)
+	}
+	return strings.Join(all, ";")
+}
+
+// GRPCEndpoints returns the gRPC addresses of all brokers, in the format of RocketMQ 5's clients.
+func (c *Cluster) GRPCEndpoints() string {
+	var all []string
+	for _, n := range c.Nodes {
+		all = append(all, n.GRPCAddr)
 	}
 	return strings.Join(all, ";")
 }

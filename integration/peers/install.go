@@ -60,6 +60,33 @@ func InstallJars(ctx context.Context, name string, artifacts ...string) (string,
 	return classPath, os.Rename(partial, lib)
 }
 
+// InstallNodePackage installs a package from npm, and returns the directory for NODE_PATH.
+func InstallNodePackage(ctx context.Context, name, version string) (string, error) {
+	if err := install.RequireTool("npm", "Debian: apt-get install npm"); err != nil {
+		return "", err
+	}
+	dir, err := install.Dir(name + "-" + version)
+	if err != nil {
+		return "", err
+	}
+	unlock, err := install.Lock(ctx, dir)
+	if err != nil {
+		return "", err
+	}
+	defer unlock()
+
+	modules, partial := filepath.Join(dir, "node_modules"), dir+".partial"
+	if _, err := os.Stat(dir); err == nil {
+		return modules, nil
+	}
+	err = install.Download(ctx, "", "npm", "npm", "install", "--prefix", partial, "--ignore-scripts", "--no-audit",
+		"--no-fund", name+"@"+version)
+	if err != nil {
+		return "", err
+	}
+	return modules, os.Rename(partial, dir)
+}
+
 // InstallWheel installs a binary package from PyPI for an interpreter, and returns the directory for PYTHONPATH. Each
 // pin, such as "protobuf==4.25.8", selects the version of a dependency.
 func InstallWheel(ctx context.Context, python, name, version string, pins ...string) (string, error) {

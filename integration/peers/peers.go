@@ -31,6 +31,8 @@ type Cluster struct {
 	Nodes   []*Node
 	// NameServer is the address of RocketMQ's name server. It is empty for the other peers.
 	NameServer string
+	// Proxy is the address of RocketMQ's gRPC proxy, if it has one.
+	Proxy string
 
 	launcher  harness.Launcher
 	processes []*Process // the nodes and their helpers

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/balsa-broker/balsa/integration/harness"
+	"github.com/balsa-broker/balsa/internal/certs"
 	"github.com/balsa-broker/balsa/internal/testkit/install"
 )
 
@@ -25,6 +27,8 @@ type RocketMQOptions struct {
 	Nodes int
 	// SyncFlush makes the brokers sync to disk before they acknowledge.
 	SyncFlush bool
+	// Proxy runs the proxy for gRPC clients inside the master's process, which is its cheapest mode.
+	Proxy bool
 	// JVM has additional flags for java, and Settings has additional broker settings of the form KEY=VALUE.
 	JVM, Settings []string
 	// Launcher, if set, starts each broker. The master has the ID 1, and the cluster address is the replication port.
@@ -41,6 +45,11 @@ func InstallRocketMQ(ctx context.Context) (string, error) {
 		artifacts = append(artifacts, "org.apache.rocketmq:rocketmq-"+name+":"+RocketMQVersion)
 	}
 	return InstallJars(ctx, "rocketmq-"+RocketMQVersion, artifacts...)
+}
+
+// InstallRocketMQProxy is like InstallRocketMQ for RocketMQOptions.Proxy.
+func InstallRocketMQProxy(ctx context.Context) (string, error) {
+	return InstallJars(ctx, "rocketmq-proxy-"+RocketMQVersion, "org.apache.rocketmq:rocketmq-proxy:"+RocketMQVersion)
 }
 
 // InstallRocketMQClient installs a version of RocketMQ's Java client, with the library that signs requests, and returns
@@ -141,6 +150,13 @@ func (r rocketMQ) startBroker(ctx context.Context, id int) error {
 	if err != nil {
 		return err
 	}
+	started := "boot success"
+	if r.o.Proxy && id == 0 {
+		started = "rocketmq-proxy startup successfully"
+		if err := r.embedInProxy(ctx, cmd); err != nil {
+			return err
+		}
+	}
 	p, err := r.startNode(cmd, log, id+1, loopback(replication))
 	if err != nil {
 		return err
@@ -151,11 +167,44 @@ func (r rocketMQ) startBroker(ctx context.Context, id int) error {
 	}
 	return harness.Until(ctx, 100*time.Millisecond, "wait for "+name, func() error {
 		log, err := os.ReadFile(p.log)
-		if err == nil && !strings.Contains(string(log), "boot success") {
+		if err == nil && !strings.Contains(string(log), started) {
 			err = fmt.Errorf("it printed only: %s", tail(log))
 		}
 		return err
 	})
+}
+
+// embedInProxy changes the command of a broker to that of a proxy that contains it.
+func (r rocketMQ) embedInProxy(ctx context.Context, cmd *exec.Cmd) error {
+	classPath, err := InstallRocketMQProxy(ctx)
+	if err != nil {
+		return err
+	}
+	ports, err := harness.FreePorts(2)
+	if err != nil {
+		return err
+	}
+	r.Proxy = loopback(ports[0])
+
+	// The proxy makes its own certificate with a class that current versions of Java lack.
+	certificate, key, settings := filepath.Join(r.dir, "proxy.crt"), filepath.Join(r.dir, "proxy.key"), filepath.Join(r.dir, "proxy.json")
+	now := time.Now()
+	authority, err := certs.NewAuthority("proxy", now.Add(-time.Hour), now.AddDate(0, 0, 1))
+	if err != nil {
+		return err
+	}
+	public, private := authority.PEM()
+	text, err := json.Marshal(map[string]any{
+		"rocketMQClusterName": "DefaultCluster", "namesrvAddr": r.NameServer, "grpcServerPort": ports[0],
+		"remotingListenPort": ports[1], "tlsTestModeEnable": false, "tlsCertPath": certificate, "tlsKeyPath": key,
+	})
+	err = errors.Join(err, os.WriteFile(certificate, public, 0o600), os.WriteFile(key, private, 0o600),
+		os.WriteFile(settings, text, 0o600))
+
+	at := slices.Index(cmd.Args, "-cp")
+	cmd.Args = append(cmd.Args[:at+1:at+1], classPath, "org.apache.rocketmq.proxy.ProxyStartup", "-pm", "local",
+		"-pc", settings, "-bc", cmd.Args[len(cmd.Args)-1])
+	return err
 }
 
 // java writes the settings to a configuration file, and returns the command for a main class of RocketMQ with the path

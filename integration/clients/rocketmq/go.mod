@@ -7,6 +7,7 @@ require (
 	github.com/balsa-broker/balsa v0.0.0
 	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/twmb/franz-go v1.22.6
+	google.golang.org/protobuf v1.36.12
 )
 
 require (

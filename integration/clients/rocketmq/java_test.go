@@ -65,7 +65,7 @@ func javaClient(version string, programs ...string) *library {
 
 // downloadJars installs all Java libraries. Later runs find them in the cache.
 func downloadJars(ctx context.Context) error {
-	for _, l := range []*library{java44, java49, java53, spring, tools49, tools53} {
+	for _, l := range []*library{java44, java49, java53, spring, tools49, tools53, grpc50, grpc52} {
 		if _, err := l.install(ctx); err != nil {
 			return err
 		}
@@ -74,6 +74,9 @@ func downloadJars(ctx context.Context) error {
 		return nil
 	}
 	_, err := peers.InstallRocketMQ(ctx)
+	if err == nil {
+		_, err = peers.InstallRocketMQProxy(ctx)
+	}
 	return err
 }
 
@@ -124,7 +127,7 @@ func (l *library) command(ctx context.Context, t *testing.T, c *target, classAnd
 	if l == java44 {
 		args = append(args, "--add-opens", "java.base/java.nio=ALL-UNNAMED")
 	}
-	env := append(os.Environ(), "NAMESRV_ADDR="+c.nameServers)
+	env := append(os.Environ(), "NAMESRV_ADDR="+c.nameServers, "ROCKETMQ_ENDPOINTS="+c.endpoints)
 	if c.secure {
 		args = append(args, "-Dtls.enable=true", "-Dtls.test.mode.enable=false", "-Dtls.client.authServer=true",
 			"-Dtls.client.trustCertPath="+c.caFile())

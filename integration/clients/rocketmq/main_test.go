@@ -67,6 +67,11 @@ func downloadAndIsolate() (code int, err error) {
 		return 0, err
 	}
 	cmd.Env = append(cmd.Env, "BALSA_BIN="+bin, scratchEnv+"="+dir, python)
+	packages, err := installGRPCPackages(ctx)
+	if err != nil {
+		return 0, err
+	}
+	cmd.Env = append(cmd.Env, packages...)
 	if err := downloadJars(ctx); errors.Is(err, peers.ErrUnavailable) {
 		cmd.Env = append(cmd.Env, noJavaEnv+"="+err.Error())
 	} else if err != nil {

@@ -25,6 +25,7 @@ const (
 type target struct {
 	nameServers string           // separated by semicolons
 	gateway     string           // the address of one broker
+	endpoints   string           // for gRPC clients, separated by semicolons
 	balsa       *harness.Cluster // nil with -peer
 	secure      bool             // the cluster requires TLS and signatures, and checks ACLs
 }
@@ -51,9 +52,9 @@ func skipOnPeer(t *testing.T) {
 
 func startBalsa(t *testing.T, o harness.Options) *target {
 	skipOnPeer(t)
-	o.Nodes, o.RocketMQ = 3, true
+	o.Nodes, o.RocketMQ, o.GRPC = 3, true, true
 	c := harness.StartForTest(t, o)
-	return &target{nameServers: c.NameServers(), gateway: c.Nodes[0].GatewayAddr, balsa: c}
+	return &target{nameServers: c.NameServers(), gateway: c.Nodes[0].GatewayAddr, endpoints: c.GRPCEndpoints(), balsa: c}
 }
 
 // startSecure starts a secured cluster with a user who can sign requests, and who has no permissions yet.
