@@ -46,7 +46,7 @@ ENV BALSA_CONTAINER_DEFAULTS=auto
 # With a group here, the engine would ignore /etc/group.
 USER 65532
 VOLUME /var/lib/balsa
-EXPOSE 5672 9092 9192 9193 9644 9876 10909 10911
+EXPOSE 5672 8081 9092 9192 9193 9644 9876 10909 10911
 HEALTHCHECK --interval=3s --timeout=4s --start-period=30s --retries=5 CMD ["/balsa", "health"]
 ENTRYPOINT ["/balsa"]
 CMD ["serve"]

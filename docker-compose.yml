@@ -6,6 +6,7 @@
 # AMQP clients use the same addresses, in the network also port 5672.
 # RocketMQ clients: NAMESRV_ADDR is "127.0.0.1:19876;127.0.0.1:19877;127.0.0.1:19878" on the host, where routes lead to
 # the ports 20911, 20921 and 20931, and "broker-1:9876;broker-2:9876;broker-3:9876" in the network.
+# RocketMQ 5's gRPC clients: "127.0.0.1:18081;127.0.0.1:18082;127.0.0.1:18083", or "broker-1:8081" in the network.
 #
 # All ports are below Linux's ephemeral range, which starts at 32768.
 #
@@ -19,7 +20,7 @@
 #
 # A second cluster on the same host needs another project name, and other names and ports from these variables:
 # CLUSTER_NAME, CLUSTER_IMAGE, CLUSTER_KAFKA_1 to _4, CLUSTER_ROCKETMQ_1 to _4, CLUSTER_GATEWAY_1 to _4,
-# CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
+# CLUSTER_GRPC_1 to _4, CLUSTER_HTTP_1 to _4, CLUSTER_PROMETHEUS and CLUSTER_GRAFANA.
 # Two such clusters cannot mirror each other: their networks are separate, and both call their brokers broker-1 to
 # broker-3. docs/local.md shows how to add a standby instead.
 
@@ -63,6 +64,7 @@ services:
       - "127.0.0.1:${CLUSTER_KAFKA_1:-19092}:${CLUSTER_KAFKA_1:-19092}"
       - "127.0.0.1:${CLUSTER_ROCKETMQ_1:-19876}:${CLUSTER_ROCKETMQ_1:-19876}"
       - "127.0.0.1:${CLUSTER_GATEWAY_1:-20911}:${CLUSTER_GATEWAY_1:-20911}"
+      - "127.0.0.1:${CLUSTER_GRPC_1:-18081}:8081"
       - "127.0.0.1:${CLUSTER_HTTP_1:-19644}:9644"
     volumes:
       - broker-1:/var/lib/balsa
@@ -91,6 +93,7 @@ services:
       - "127.0.0.1:${CLUSTER_KAFKA_2:-19093}:${CLUSTER_KAFKA_2:-19093}"
       - "127.0.0.1:${CLUSTER_ROCKETMQ_2:-19877}:${CLUSTER_ROCKETMQ_2:-19877}"
       - "127.0.0.1:${CLUSTER_GATEWAY_2:-20921}:${CLUSTER_GATEWAY_2:-20921}"
+      - "127.0.0.1:${CLUSTER_GRPC_2:-18082}:8081"
       - "127.0.0.1:${CLUSTER_HTTP_2:-19645}:9644"
     volumes:
       - broker-2:/var/lib/balsa
@@ -119,6 +122,7 @@ services:
       - "127.0.0.1:${CLUSTER_KAFKA_3:-19094}:${CLUSTER_KAFKA_3:-19094}"
       - "127.0.0.1:${CLUSTER_ROCKETMQ_3:-19878}:${CLUSTER_ROCKETMQ_3:-19878}"
       - "127.0.0.1:${CLUSTER_GATEWAY_3:-20931}:${CLUSTER_GATEWAY_3:-20931}"
+      - "127.0.0.1:${CLUSTER_GRPC_3:-18083}:8081"
       - "127.0.0.1:${CLUSTER_HTTP_3:-19646}:9644"
     volumes:
       - broker-3:/var/lib/balsa
@@ -148,6 +152,7 @@ services:
       - "127.0.0.1:${CLUSTER_KAFKA_4:-19095}:${CLUSTER_KAFKA_4:-19095}"
       - "127.0.0.1:${CLUSTER_ROCKETMQ_4:-19879}:${CLUSTER_ROCKETMQ_4:-19879}"
       - "127.0.0.1:${CLUSTER_GATEWAY_4:-20941}:${CLUSTER_GATEWAY_4:-20941}"
+      - "127.0.0.1:${CLUSTER_GRPC_4:-18084}:8081"
       - "127.0.0.1:${CLUSTER_HTTP_4:-19647}:9644"
     volumes:
       - broker-4:/var/lib/balsa

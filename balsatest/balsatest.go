@@ -184,6 +184,9 @@ func (b *Broker) AMQPURL() string {
 // RocketMQAddress returns the address of the name server for RocketMQ clients, as host:port.
 func (b *Broker) RocketMQAddress() string { return b.ports.address(nameServerPort) }
 
+// RocketMQGRPCAddress returns the endpoint for the gRPC clients of RocketMQ 5, as host:port.
+func (b *Broker) RocketMQGRPCAddress() string { return b.ports.address(grpcPort) }
+
 // HTTPURL returns the URL of the console, the metrics and the HTTP APIs, without a final slash.
 func (b *Broker) HTTPURL() string {
 	if encrypted, _ := b.options.Config.HTTPSecurity(); encrypted {

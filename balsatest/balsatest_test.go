@@ -112,3 +112,17 @@ func TestImportRegistersNoProfiles(t *testing.T) {
 		t.Errorf("the application's default mux has %s", pattern)
 	}
 }
+
+func TestGRPCEndpointSurvivesARestart(t *testing.T) {
+	b := Start(t)
+	for range 2 {
+		client := rocketmqtest.DialGRPC(b.RocketMQGRPCAddress())
+		if _, err := client.Send(t.Context(), rocketmqtest.Message("orders", "one")); err != nil {
+			t.Fatal(err)
+		}
+		client.Close()
+		if err := b.Restart(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -18,6 +19,7 @@ const (
 	clientPort = iota
 	nameServerPort
 	gatewayPort
+	grpcPort
 	httpPort
 	clusterPort
 	portCount
@@ -53,7 +55,8 @@ func (p *ports) settings() map[string]string {
 	return map[string]string{
 		"listeners": listenerName + "://" + p.address(clientPort), "balsa.amqp.listen": "",
 		"balsa.rocketmq.listen": p.address(nameServerPort), "balsa.rocketmq.gateway.port": "0",
-		"balsa.http.listen": p.address(httpPort), "balsa.cluster.listen": p.address(clusterPort),
+		"balsa.rocketmq.grpc.port": strconv.Itoa(p[grpcPort].Addr().(*net.TCPAddr).Port),
+		"balsa.http.listen":        p.address(httpPort), "balsa.cluster.listen": p.address(clusterPort),
 		"balsa.gossip.listen": anyPort, "balsa.join": "", "balsa.bootstrap.expect": "1",
 	}
 }

@@ -89,6 +89,9 @@ func startContainers(t *testing.T) *containers {
 		nameServer, gateway, err := harness.FreeRocketMQPorts()
 		testkit.Must(t, err)
 		c.env = append(c.env, fmt.Sprintf("CLUSTER_ROCKETMQ_%d=%d", i+1, nameServer), fmt.Sprintf("CLUSTER_GATEWAY_%d=%d", i+1, gateway))
+		grpc, err := harness.FreePorts(1)
+		testkit.Must(t, err)
+		c.env = append(c.env, fmt.Sprintf("CLUSTER_GRPC_%d=%d", i+1, grpc[0]))
 		kafka = append(kafka, net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[i])))
 		http = append(http, net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[4+i])))
 	}

@@ -151,7 +151,7 @@ func queueCounters(img *meta.Image, reports []queue.Report, idle bool) []admin.Q
 func (s *Server) groupSamples(n *cluster.Node) iter.Seq[admin.GroupSample] {
 	groups := s.committedGroups(nil)
 	logOf := s.groupLogs(n, groups)
-	shares := s.shareSamples()
+	shares, popLag := s.shareSamples(), s.popLags()
 	sampleOf := func(g group.Committed) admin.GroupSample {
 		sample := admin.GroupSample{Group: g.Group, Members: g.Members, LastCommit: time.UnixMilli(g.LastCommit)}
 		sample.Partitions, sample.Share = shares[g.Group]
@@ -163,6 +163,11 @@ func (s *Server) groupSamples(n *cluster.Node) iter.Seq[admin.GroupSample] {
 			lag := int64(-1)
 			if log != nil {
 				lag = max(0, log.HighWatermark-max(offset, log.Start))
+			}
+			if lag > 0 && g.Anchored { // The group may have acknowledged messages beyond its offset.
+				if exact, known := popLag(g.Group, p); known {
+					lag = min(lag, exact)
+				}
 			}
 			sample.Partitions = append(sample.Partitions, admin.PartitionSample{
 				Topic: p.Topic, Partition: p.ID, Committed: offset, Lag: lag,

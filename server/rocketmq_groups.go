@@ -34,6 +34,20 @@ func (r rocketMQGroups) Groups(ctx context.Context) []api.RocketMQGroup {
 		}
 		byName[g.Name] = out
 	}
+	img := r.s.image()
+	for _, b := range r.s.pop.Backlogs(ctx) {
+		t, g := img.TopicByID(b.Partition.Topic), byName[b.Group]
+		if t == nil {
+			continue
+		}
+		if g.Members == nil {
+			g = api.RocketMQGroup{Group: b.Group, Members: []api.RocketMQMember{}}
+		}
+		g.Partitions = append(g.Partitions, api.PopPartition{
+			Topic: t.Name, Partition: b.Partition.Partition, Lag: b.Lag, Invisible: b.Invisible,
+		})
+		byName[b.Group] = g
+	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		list = append(list, byName[name])
 	}
@@ -109,4 +123,25 @@ func (s *Server) rocketMQMembers(ctx context.Context) map[string]int {
 		}
 	}
 	return members
+}
+
+// popLags returns a function with the exact lag of a POP consumer group in a partition. It asks the leaders at most once.
+func (s *Server) popLags() func(name string, p group.Partition) (lag int64, known bool) {
+	type key struct {
+		group     string
+		partition group.Partition
+	}
+	all := sync.OnceValue(func() map[key]int64 {
+		lags, img := map[key]int64{}, s.image()
+		for _, b := range s.pop.Backlogs(s.ctx) {
+			if t := img.TopicByID(b.Partition.Topic); t != nil {
+				lags[key{b.Group, group.Partition{Topic: t.Name, ID: b.Partition.Partition}}] = b.Lag
+			}
+		}
+		return lags
+	})
+	return func(name string, p group.Partition) (int64, bool) {
+		lag, known := all()[key{name, p}]
+		return lag, known
+	}
 }

@@ -24,7 +24,7 @@ import (
 // otherDefaultPorts says what a broker's other default ports are for.
 var otherDefaultPorts = map[string]string{
 	"5671": "AMQP", "5672": "AMQP", "9644": "HTTP", "9876": "RocketMQ", "10911": "RocketMQ",
-	"9192": "other brokers", "9193": "other brokers",
+	"8081": "RocketMQ", "9192": "other brokers", "9193": "other brokers",
 }
 
 // connectError explains a failure to connect to any broker, and gives it an exit code.

@@ -3,11 +3,15 @@ package clitest
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/balsa-broker/balsa/cli/base"
+	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/internal/testkit/loopback"
 	wire "github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/protocol/rocketmq/messaging"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 func TestCommandsRefuseWhatBelongsToRocketMQClients(t *testing.T) {
@@ -46,5 +50,45 @@ func TestEachKeyOfARocketMQMessageIsFound(t *testing.T) {
 		if out := c.must(line, "tea"); strings.Contains(out, "salt") || strings.Contains(out, "milk") {
 			t.Errorf("balsa %s finds too much:\n%s", line, out)
 		}
+	}
+}
+
+func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
+	t.Parallel()
+	b := servertest.Start(t, map[string]string{"balsa.rocketmq.listen": loopback.Any(t), "balsa.rocketmq.gateway.port": "0"})
+	c, client := commands{t, b.Address}, rocketmqtest.DialGRPC(b.RocketMQGRPCAddress())
+	defer client.Close()
+	receive := func(count int) (all []*messaging.Message) {
+		testkit.Until(t, "the messages arrive", func() bool {
+			r := rocketmqtest.ReceiveRequest("billing", "orders", time.Hour, time.Second)
+			r.BatchSize = int32(count - len(all))
+			some, _ := client.Receive(t.Context(), r)
+			all = append(all, some...)
+			return len(all) == count
+		})
+		return all
+	}
+	c.must("topic create orders -p 1")
+	c.feed("produce orders", "slow\ndead\ndone\nnew\n")
+
+	// The oldest message keeps the committed offset at 0.
+	messages := receive(3)
+	testkit.Must(t, client.Ack(t.Context(), "billing", messages[2]))
+	testkit.Must(t, client.Do(t.Context(), "ForwardMessageToDeadLetterQueue", &messaging.ForwardMessageToDeadLetterQueueRequest{
+		Group: rocketmqtest.Name("billing"), Topic: messages[1].Topic, ReceiptHandle: messages[1].SystemProperties.ReceiptHandle,
+	}))
+	c.must("group list", "billing", "rocketmq")
+	c.must("group describe billing", "invisible: 1  dead letters: 1 (queue %DLQ%billing)")
+	c.must("group describe billing -o json", `"total_lag": 2`, `"invisible": 1`)
+
+	c.must("queue redrive %DLQ%billing")
+	if got := receive(2); string(got[0].Body)+string(got[1].Body) != "deadnew" && string(got[0].Body)+string(got[1].Body) != "newdead" {
+		t.Errorf("received %q and %q after the redrive, want dead and new", got[0].Body, got[1].Body)
+	}
+
+	c.must("group reset-offsets billing --topic orders --to-earliest --yes")
+	c.must("group describe billing -o json", `"lag": 4`)
+	if first := receive(4)[0]; first.SystemProperties.DeliveryAttempt != 1 {
+		t.Errorf("the attempt after a reset is %d, want 1", first.SystemProperties.DeliveryAttempt)
 	}
 }

@@ -124,8 +124,13 @@ func printGroup(w io.Writer, s *operations.GroupState) error {
 		fmt.Fprintf(w, "problem: %s\n", base.OneLine(s.Problem))
 	}
 	if b := s.Backlog; b != nil {
-		fmt.Fprintf(w, "waiting for a retry: %d  dead letters: %d (queue %s)\n",
-			b.Retrying, b.DeadLetters, base.OneLine(api.DeadLetterPrefix+s.Group))
+		if b.Invisible != nil {
+			fmt.Fprintf(w, "invisible: %d  ", *b.Invisible)
+		}
+		if b.Invisible == nil || b.Retrying > 0 {
+			fmt.Fprintf(w, "waiting for a retry: %d  ", b.Retrying)
+		}
+		fmt.Fprintf(w, "dead letters: %d (queue %s)\n", b.DeadLetters, base.OneLine(api.DeadLetterPrefix+s.Group))
 	}
 	if len(s.Members) > 0 {
 		var rows [][]string

@@ -86,6 +86,8 @@ type GroupState struct {
 	// Topology and Problem are set for a streams group. Problem says why its members cannot work, if they cannot.
 	Topology []Subtopology `json:"topology,omitempty"`
 	Problem  string        `json:"problem,omitempty"`
+
+	popped []api.PopPartition // set for a RocketMQ group that reads with gRPC or POP
 }
 
 // GroupMember is a member of a group, with its partitions by topic.

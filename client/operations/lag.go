@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/internal/humanize"
 )
 
@@ -46,6 +47,8 @@ type PartitionLag struct {
 	BeyondEnd bool   `json:"beyond_end,omitempty"`
 	Member    string `json:"member,omitempty"`
 	Client    string `json:"client,omitempty"`
+
+	anchored bool // the partition's leader has committed the offset for a POP consumer group
 }
 
 // computeLag sets p.Lag to the number of offsets between the committed offset and the end of the log, not counting
@@ -53,7 +56,7 @@ type PartitionLag struct {
 // settings decide where they start.
 func (p *PartitionLag) computeLag() {
 	switch {
-	case p.End == nil || p.Lag != nil: // the lag of a share group is already set
+	case p.End == nil || p.Lag != nil: // the lag of a share group or a POP consumer group is already set
 	case p.Committed == nil:
 		if p.Start != nil && *p.Start >= *p.End {
 			p.Lag = new(int64)
@@ -134,6 +137,7 @@ func LagsOf(ctx context.Context, adm Client, groups []*GroupState) map[string]er
 	for _, s := range groups {
 		if s.Lag != nil {
 			s.Lag.complete(details)
+			s.excludeAcknowledged()
 			s.Lag.sum(starts, ends)
 		}
 	}
@@ -154,7 +158,8 @@ func partitionsOf(s *GroupState, committed []kadm.Offset) []PartitionLag {
 		return rows[key{t, p}]
 	}
 	for _, o := range committed {
-		row(o.Topic, o.Partition).Committed = &o.At
+		r := row(o.Topic, o.Partition)
+		r.Committed, r.anchored = &o.At, api.IsAnchor(o.Metadata, o.At)
 	}
 	for _, m := range s.Members {
 		for t, ps := range m.Partitions {

@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -73,6 +74,7 @@ func describeRocketMQGroups(ctx context.Context, adm Client, states []*GroupStat
 			continue
 		}
 		s.Type, s.State, s.Assignor, s.Members = TypeRocketMQ, rocketMQState(g), "clustering", []GroupMember{}
+		s.popped = g.Partitions
 		if g.Broadcast {
 			s.Assignor = "broadcasting"
 		}
@@ -110,6 +112,29 @@ func AddBacklog(ctx context.Context, adm Client, s *GroupState) error {
 		}
 		*count = queue.Messages
 	}
+	for _, p := range s.popped {
+		b.Invisible = new(*cmp.Or(b.Invisible, new(int64)) + p.Invisible)
+	}
 	s.Backlog = &b
 	return nil
+}
+
+// excludeAcknowledged corrects the lag of a group that has acknowledged messages beyond its committed offsets. It keeps
+// the lag of an offset that was reset, because the leader may not know of that yet.
+func (s *GroupState) excludeAcknowledged() {
+	type key struct {
+		topic     string
+		partition int32
+	}
+	counted := map[key]api.PopPartition{}
+	for _, p := range s.popped {
+		counted[key{p.Topic, p.Partition}] = p
+	}
+
+	for i := range s.Lag.Partitions {
+		row := &s.Lag.Partitions[i]
+		if p, known := counted[key{row.Topic, row.Partition}]; known && row.anchored {
+			row.Lag = &p.Lag
+		}
+	}
 }

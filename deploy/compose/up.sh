@@ -17,6 +17,7 @@ kafka=(- "${CLUSTER_KAFKA_1:-19092}" "${CLUSTER_KAFKA_2:-19093}" "${CLUSTER_KAFK
 http=(- "${CLUSTER_HTTP_1:-19644}" "${CLUSTER_HTTP_2:-19645}" "${CLUSTER_HTTP_3:-19646}" "${CLUSTER_HTTP_4:-19647}")
 rocketmq=(- "${CLUSTER_ROCKETMQ_1:-19876}" "${CLUSTER_ROCKETMQ_2:-19877}" "${CLUSTER_ROCKETMQ_3:-19878}"
   "${CLUSTER_ROCKETMQ_4:-19879}")
+grpc=(- "${CLUSTER_GRPC_1:-18081}" "${CLUSTER_GRPC_2:-18082}" "${CLUSTER_GRPC_3:-18083}" "${CLUSTER_GRPC_4:-18084}")
 ids="1 2 3" # the brokers to run
 requested=  # 4 if the user asked for that broker
 
@@ -144,6 +145,7 @@ print_addresses() {
   echo "Kafka:    $(brokers)"
   echo "AMQP:     amqp$s://127.0.0.1:${kafka[first]}/ (or any other Kafka address)"
   echo "RocketMQ: $(addresses ';' "${rocketmq[@]}")"
+  echo "  gRPC:   $(addresses ';' "${grpc[@]}")"
   echo "console: http$s://127.0.0.1:${http[first]}/"
   echo "To point the balsa commands at this cluster:"
   if [ -n "$secure" ]; then

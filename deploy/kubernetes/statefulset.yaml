@@ -136,6 +136,7 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: 5672 }
             - { name: rocketmq, containerPort: 9876 }
+            - { name: rocketmq-grpc, containerPort: 8081 }
             - { name: rocketmq-gw, containerPort: 10911 }
             - { name: rocketmq-vip, containerPort: 10909 }
             - { name: cluster, containerPort: 9192 }

@@ -13,6 +13,7 @@ log.dirs: /var/lib/balsa
 # balsa.amqp.listen: SASL_SSL://0.0.0.0:5671
 # balsa.rocketmq.listen: SASL_SSL://0.0.0.0:9876
 # balsa.rocketmq.gateway.port: 10911
+# balsa.rocketmq.grpc.port: 8081
 # balsa.cluster.listen: 0.0.0.0:9192
 # balsa.cluster.advertise: broker-1.example.org:9192
 # balsa.gossip.listen: 0.0.0.0:9193

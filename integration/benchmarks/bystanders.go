@@ -123,7 +123,9 @@ func (r *Run) mixes(applies func(*bystander.Trouble) bool) ([]bystander.Mix, err
 
 func (r *Run) troubledBalsa(protocols []bystander.Protocol, mib int, spareBinary string) troubledProduct {
 	return troubledProduct{report.Balsa, func(dir string) (*troubledCluster, error) {
-		c, err := harness.New(harness.Options{Nodes: replicaCount, Dir: dir, RocketMQ: true, Set: bystander.Settings})
+		c, err := harness.New(harness.Options{
+			Nodes: replicaCount, Dir: dir, RocketMQ: true, GRPC: true, Set: bystander.Settings,
+		})
 		if err != nil {
 			return nil, err
 		}

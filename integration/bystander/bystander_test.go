@@ -170,7 +170,7 @@ func (r run) test(t *testing.T) {
 func (r run) prepare(t *testing.T) (*harness.Cluster, *Scenario) {
 	// A follower that is down stays in sync for the whole test. Otherwise a stall could end unnoticed after 30 s.
 	settings := append([]string{"replica.lag.time.max.ms=3600000", "balsa.amqp.listen="}, Settings...)
-	options := harness.Options{Nodes: 3, RocketMQ: true, Set: settings}
+	options := harness.Options{Nodes: 3, RocketMQ: true, GRPC: true, Set: settings}
 	cluster := harness.StartForTest(t, options, (*harness.Cluster).AllowZeroMQ, func(c *harness.Cluster) {
 		for _, n := range c.Nodes {
 			n.ConfineForTest(t, r.limitBytes, *useGroups)

@@ -14,13 +14,14 @@ const (
 	AMQP     Protocol = "amqp"
 	AMQP10   Protocol = "amqp10"
 	RocketMQ Protocol = "rocketmq"
+	GRPC     Protocol = "grpc" // RocketMQ 5
 	ZeroMQ   Protocol = "zeromq"
 )
 
 // Protocols lists all protocols.
-var Protocols = []Protocol{Kafka, AMQP, AMQP10, RocketMQ, ZeroMQ}
+var Protocols = []Protocol{Kafka, AMQP, AMQP10, RocketMQ, GRPC, ZeroMQ}
 
-func (p Protocol) hasQueues() bool { return p != Kafka && p != RocketMQ }
+func (p Protocol) hasQueues() bool { return p != Kafka && p != RocketMQ && p != GRPC }
 
 // errRefused is the outcome of a message that the broker has not stored. The sender can continue.
 var errRefused = errors.New("the broker has refused a message")
@@ -55,6 +56,8 @@ func (c *clients) connect(p Protocol) (connection, error) {
 		return dialAMQP10(c)
 	case RocketMQ:
 		return dialRocketMQ(c)
+	case GRPC:
+		return dialGRPC(c)
 	case ZeroMQ:
 		return zeroMQConnection{c}, nil
 	}

@@ -60,7 +60,7 @@ var Troubles = []*Trouble{
 	{Name: "paused-amqp", protocols: []Protocol{AMQP}, plan: slowReaders(queue, notReading)},
 	{Name: "paused-amqp10", protocols: []Protocol{AMQP10}, plan: slowReaders(queue, notReading)},
 	{Name: "paused-stream-readers", protocols: bothAMQP, plan: slowReaders(topic, notReading)},
-	{Name: "paused-rocketmq", protocols: []Protocol{RocketMQ}, plan: slowReaders(topic, notReading)},
+	{Name: "paused-rocketmq", protocols: []Protocol{RocketMQ, GRPC}, plan: slowReaders(topic, notReading)},
 	{Name: "paused-zeromq-workers", protocols: []Protocol{ZeroMQ}, plan: slowReaders(queue, notReading)},
 	{Name: "paused-subscribers", protocols: []Protocol{ZeroMQ}, plan: slowReaders(topic, notReading)},
 	{Name: "unacknowledged", protocols: queueClients, plan: slowReaders(queue, notAcknowledging)},

@@ -108,7 +108,7 @@ func (c *clients) attachIdle(from *destination, protocols []Protocol, readers ma
 
 // idleReaders has thousands of consumers of an empty queue, or at the end of a topic that another broker leads.
 func idleReaders(k kind) planner {
-	readers := map[Protocol]int{Kafka: 100, AMQP: 1000, AMQP10: 1000, RocketMQ: 500, ZeroMQ: 200}
+	readers := map[Protocol]int{Kafka: 100, AMQP: 1000, AMQP10: 1000, RocketMQ: 500, GRPC: 200, ZeroMQ: 200}
 	return func(s *Scenario, name string, protocols []Protocol) plan {
 		d := s.plan(destination{
 			name: name, kind: k, replicas: []broker{second, third, gateway},

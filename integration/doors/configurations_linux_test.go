@@ -33,7 +33,7 @@ func (c configuration) isOpen(port int) bool {
 
 var configurations = []configuration{
 	{"default", everything, func(m *machine) {
-		m.serve(nil, "serve", "--schema-listen=127.0.0.1:8081", "--zeromq-listen=127.0.0.1:5557-5557")
+		m.serve(nil, "serve", "--schema-listen=127.0.0.1:8085", "--zeromq-listen=127.0.0.1:5557-5557")
 		run(m.t, "zeromq", "bind", "5557", "--queue=tasks")
 	}},
 	{"installation", nil, func(m *machine) {
@@ -90,7 +90,7 @@ var configurations = []configuration{
 }
 
 const (
-	schemas = "--schema-listen=" + host + ":8081"
+	schemas = "--schema-listen=" + host + ":8085"
 	zeroMQ  = "--zeromq-listen=" + host + ":5557-5557"
 )
 

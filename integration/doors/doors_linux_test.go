@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 var ports = map[int]string{
 	9092: "kafka amqp", 9093: "kafka amqp", 19092: "kafka amqp", 5671: "amqp", 5672: "amqp",
 	9876: "rocketmq", 10909: "rocketmq", 10911: "rocketmq", 19876: "rocketmq", 20909: "rocketmq", 20911: "rocketmq",
-	5557: "zeromq", 9644: "http", 8081: "registry",
+	5557: "zeromq", 9644: "http", 8081: "grpc", 8085: "registry",
 	clusterPort: "", gossipPort: "", // a stranger uses these by joining
 }
 

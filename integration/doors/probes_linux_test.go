@@ -4,6 +4,8 @@ package doors
 
 import (
 	"bufio"
+	"bytes"
+	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
@@ -19,6 +21,7 @@ import (
 
 	"github.com/balsa-broker/balsa/protocol/amqp10/amqp10test"
 	"github.com/balsa-broker/balsa/protocol/rocketmq"
+	"github.com/balsa-broker/balsa/protocol/rocketmq/messaging"
 	"github.com/balsa-broker/balsa/protocol/zmtp/zmtptest"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
 )
@@ -38,6 +41,9 @@ func probes() []probe {
 		rocketMQProbe(rocketmq.GetAllTopics),
 		rocketMQProbe(rocketmq.SendMessage, rocketmqtest.SendFields("orders", 0)...),
 		rocketMQProbe(rocketmq.PullMessage, rocketmqtest.PullFields("group", "orders", 0, 0)...),
+		grpcProbe("QueryRoute", &messaging.QueryRouteRequest{Topic: rocketmqtest.Name("orders")}),
+		grpcProbe("SendMessage", &messaging.SendMessageRequest{Messages: []*messaging.Message{rocketmqtest.Message("orders", "x")}}),
+		grpcProbe("ReceiveMessage", rocketmqtest.ReceiveRequest("group", "orders", time.Second, 0)),
 		{"amqp", "0-9-1 as guest", func(_ *testing.T, nc net.Conn) bool {
 			login := []rabbit.Authentication{&rabbit.PlainAuth{Username: "guest", Password: "guest"}}
 			c, err := rabbit.Open(nc, rabbit.Config{SASL: login, Vhost: "/", Locale: "en_US"})
@@ -88,6 +94,21 @@ func rocketMQProbe(code rocketmq.Code, fields ...rocketmq.Field) probe {
 		_, err = io.ReadFull(in, frame)
 		return err == nil && response.Decode(frame) == nil && response.Opaque == 7 &&
 			response.Code != rocketmq.NoPermission
+	}}
+}
+
+// grpcProbe counts any status but that for a missing login.
+func grpcProbe(method string, request messaging.Payload) probe {
+	return probe{"grpc", method, func(t *testing.T, nc net.Conn) bool {
+		client := rocketmqtest.NewGRPC(func(context.Context) (net.Conn, error) { return struct{ net.Conn }{nc}, nil })
+		frame, _ := messaging.Append(nil, request) // Its texts are UTF-8.
+		response, err := client.Open(t.Context(), method, bytes.NewReader(frame))
+		if err != nil {
+			return false
+		}
+		defer response.Close()
+		var first messaging.StatusResponse
+		return response.Next(&first) == nil && first.Status.Code != messaging.Unauthorized
 	}}
 }
 

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"crypto/x509/pkix"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -187,19 +188,22 @@ func (r rocketMQ) embedInProxy(ctx context.Context, cmd *exec.Cmd) error {
 	r.Proxy = loopback(ports[0])
 
 	// The proxy makes its own certificate with a class that current versions of Java lack.
-	certificate, key, settings := filepath.Join(r.dir, "proxy.crt"), filepath.Join(r.dir, "proxy.key"), filepath.Join(r.dir, "proxy.json")
 	now := time.Now()
-	authority, err := certs.NewAuthority("proxy", now.Add(-time.Hour), now.AddDate(0, 0, 1))
+	authority, err := certs.NewAuthority("proxy", now.Add(-time.Hour), now.AddDate(1, 0, 0))
 	if err != nil {
 		return err
 	}
-	public, private := authority.PEM()
+	pair, err := authority.Issue(pkix.Name{CommonName: "proxy"}, []string{"localhost"}, now.Add(-time.Hour), now.AddDate(0, 1, 0))
+	if err != nil {
+		return err
+	}
+
+	pem, settings := filepath.Join(r.dir, "proxy.pem"), filepath.Join(r.dir, "proxy.json")
 	text, err := json.Marshal(map[string]any{
 		"rocketMQClusterName": "DefaultCluster", "namesrvAddr": r.NameServer, "grpcServerPort": ports[0],
-		"remotingListenPort": ports[1], "tlsTestModeEnable": false, "tlsCertPath": certificate, "tlsKeyPath": key,
+		"remotingListenPort": ports[1], "tlsTestModeEnable": false, "tlsCertPath": pem, "tlsKeyPath": pem,
 	})
-	err = errors.Join(err, os.WriteFile(certificate, public, 0o600), os.WriteFile(key, private, 0o600),
-		os.WriteFile(settings, text, 0o600))
+	err = errors.Join(err, os.WriteFile(pem, pair, 0o600), os.WriteFile(settings, text, 0o600))
 
 	at := slices.Index(cmd.Args, "-cp")
 	cmd.Args = append(cmd.Args[:at+1:at+1], classPath, "org.apache.rocketmq.proxy.ProxyStartup", "-pm", "local",

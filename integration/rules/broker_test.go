@@ -54,7 +54,7 @@ func startBroker(t *testing.T, nodes int) *broker {
 	testkit.Must(t, command(t.Context(), binary, "cert", "create", dir, "--hosts", "127.0.0.1", "--clients", "alice"))
 
 	cluster := harness.NewForTest(t, harness.Options{
-		Nodes: nodes, RocketMQ: true, Listeners: []string{"PLAINTEXT", "SASL_PLAINTEXT", "SSL"},
+		Nodes: nodes, RocketMQ: true, GRPC: true, Listeners: []string{"PLAINTEXT", "SASL_PLAINTEXT", "SSL"},
 		Set: []string{
 			"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 			"super.users=User:ANONYMOUS;User:" + root.name,

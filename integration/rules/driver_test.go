@@ -26,6 +26,7 @@ var drivers = map[gateway.FrontEnd]driver{
 	amqp:     {amqpSender, amqpReader, amqpManager},
 	amqp10:   {amqp10Sender, amqp10Reader, amqp10Manager},
 	rocketMQ: {rocketMQSender, rocketMQReader, rocketMQManager},
+	grpc:     {grpcSender, grpcReader, nil},
 	zeroMQ:   {zeroMQSender, zeroMQReader, nil},
 	httpAPI:  {httpSender, httpReader, httpManager},
 }

@@ -120,6 +120,27 @@ func sendBacksEnd(c *cell) {
 	c.expectStored(c.derivedQueue(rocket.DLQPrefix+group), poison)
 }
 
+// groupRetriesEnd checks that a POP consumer's message becomes a dead letter after the retries of its group.
+func groupRetriesEnd(c *cell) {
+	d := topic(c)
+	c.must(c.balsa(c.Context(), "config", "set", "--group", grpcGroup(d), "balsa.rocketmq.retries=1"))
+	c.store(d, 0, poison)
+	receive := c.reader(ordinaryUser(c), source{destination: d})
+	for range 2 {
+		c.succeeds("failing the message", func() error {
+			got, err := receive()
+			if err != nil {
+				return err
+			}
+			return got.fail()
+		})
+	}
+
+	c.store(d, 0, allowed.body)
+	c.expectDelivery(receive, allowed.body)
+	c.expectStored(c.derivedQueue(rocket.DLQPrefix+grpcGroup(d)), poison)
+}
+
 func readerSeesKey(c *cell) {
 	d := topic(c)
 	receive := c.reader(ordinaryUser(c), source{destination: d})

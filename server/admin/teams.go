@@ -114,6 +114,12 @@ func groupsIn(vhost string, all []api.RocketMQGroup) []api.RocketMQGroup {
 				g.Members[i].Topics = append(g.Members[i].Topics, strings.TrimPrefix(topic, meta.Qualify(vhost, "")))
 			}
 		}
+		for i, p := range g.Partitions { // A shared topic has another name in the team.
+			name, owned := strings.CutPrefix(p.Topic, meta.Qualify(vhost, ""))
+			if g.Partitions[i].Topic = ""; owned {
+				g.Partitions[i].Topic = name
+			}
+		}
 		own = append(own, g)
 	}
 	return own

@@ -75,6 +75,7 @@ external:
   type: NodePort
   # The host that clients are given, such as "balsa-{id}.example.com". For NodePort, the default is the node's address.
   host: ""
+  # Add rocketmqGrpc for the clients of RocketMQ 5.
   protocols: [kafka, amqp, rocketmq]
   # The ports that clients connect to. The keys and their defaults are:
   #                     NodePort    other types
@@ -82,6 +83,7 @@ external:
   #   amqp              "3067{id}"  5672, or 5671 with security
   #   rocketmq          "3087{id}"  9876
   #   rocketmqGateway   "3091{id}"  10911
+  #   rocketmqGrpc      "3081{id}"  8081
   ports: {}
   # Permits external access without security. Anyone who reaches a port can then read and delete all data.
   allowAnonymous: false

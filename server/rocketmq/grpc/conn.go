@@ -19,8 +19,6 @@ const (
 	streamWindow = 256 << 10
 	// maxHeaderBytes limits the metadata of a call. Clients send about 600 bytes.
 	maxHeaderBytes = 8 << 10
-	// pingTime is the silence after which the broker checks that a client is still there.
-	pingTime = time.Minute
 	// writeTime is how long a client may leave a response unread.
 	writeTime = 2 * time.Minute
 	// stopTime is how long a connection that stops waits for its calls.
@@ -55,7 +53,7 @@ func (c *conn) serve() {
 		ReadHeaderTimeout: listener.LoginTime, IdleTimeout: max(c.s.config().ConnectionsMaxIdle(), 0),
 		ErrorLog: slog.NewLogLogger(c.s.log.Handler(), slog.LevelDebug),
 		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 16 << 10, SendPingTimeout: pingTime,
+			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 16 << 10,
 			// Requests that wait for their turn must leave room for the one that is being read.
 			MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: (maxStreams + 1) * streamWindow,
 		},

@@ -2,12 +2,14 @@ package group
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/balsa-broker/balsa/cluster/api"
 	"github.com/balsa-broker/balsa/cluster/meta"
 	"github.com/balsa-broker/balsa/service/coordinator/group/assignor"
 )
@@ -120,17 +122,17 @@ func (s *shard) commitAnchor(g *group, r AnchorRequest, a Anchor) error {
 	}))
 }
 
-// metadata repeats the offset, because some tools keep the metadata when they reset an offset. It names the cluster,
-// because a mirror copies it to a cluster whose ledger of that ID may be outdated.
+// metadata names the cluster, because a mirror copies it to a cluster whose ledger of that ID may be outdated.
 func (a Anchor) metadata(img *meta.Image) string {
-	return fmt.Sprintf("pop %x %d %s", a.ID, a.Offset, img.ClusterID)
+	return api.AnchorPrefix(a.Offset) + img.ClusterID + " " + strconv.FormatUint(a.ID, 16)
 }
 
 // anchorOf returns the anchor that a commit holds, or the zero value.
 func anchorOf(img *meta.Image, o Offset) Anchor {
-	a := Anchor{Offset: o.Offset}
-	if _, err := fmt.Sscanf(o.Metadata, "pop %x", &a.ID); err != nil || o.Metadata != a.metadata(img) {
+	text, ours := strings.CutPrefix(o.Metadata, api.AnchorPrefix(o.Offset)+img.ClusterID+" ")
+	id, err := strconv.ParseUint(text, 16, 64)
+	if !ours || err != nil {
 		return Anchor{}
 	}
-	return a
+	return Anchor{ID: id, Offset: o.Offset}
 }

@@ -1,6 +1,10 @@
 package group
 
-import "iter"
+import (
+	"iter"
+
+	"github.com/balsa-broker/balsa/cluster/api"
+)
 
 // Committed holds a group's committed offsets, from which its lag is computed.
 type Committed struct {
@@ -9,6 +13,8 @@ type Committed struct {
 	Offsets map[Partition]int64 // offsets of the next records to read
 	// LastCommit is the time of the newest commit in Unix ms, or 0. Offsets that a mirror has copied do not count.
 	LastCommit int64
+	// Anchored is set if the group has a ledger in some partition. See Anchor.
+	Anchored bool
 }
 
 // Committed yields the committed offsets of the groups that this broker coordinates, in no particular order. It
@@ -45,6 +51,7 @@ func (s *shard) committed(id string) (one Committed, exists bool) {
 		one, exists = Committed{Group: id, Offsets: make(map[Partition]int64, len(g.Offsets))}, true
 		for p, o := range g.Offsets {
 			one.Offsets[p] = o.Offset
+			one.Anchored = one.Anchored || api.IsAnchor(o.Metadata, o.Offset)
 			if !o.Mirrored {
 				one.LastCommit = max(one.LastCommit, o.CommitTime)
 			}

@@ -2,6 +2,7 @@ package pop
 
 import (
 	"context"
+	"time"
 
 	"github.com/balsa-broker/balsa/cluster/meta"
 )
@@ -15,15 +16,15 @@ type Backlog struct {
 	Invisible int64 `json:"invisible"`
 }
 
-var methodBacklogs = method[string, []Backlog]("backlogs")
+// backlogTime is how long a description of groups waits for a broker.
+const backlogTime = 500 * time.Millisecond
 
-// OwnBacklogs returns the backlogs of a group, or of all groups for "", in the partitions that this broker leads.
-func (s *Service) OwnBacklogs(group string) (list []Backlog) {
+var methodBacklogs = method[struct{}, []Backlog]("backlogs")
+
+// serveBacklogs returns the backlogs in the partitions that this broker leads.
+func (s *Service) serveBacklogs(context.Context, struct{}) (list []Backlog, _ error) {
 	now := s.now()
 	s.eachProgress(func(p *progress) {
-		if group != "" && group != p.group {
-			return
-		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.schedule == nil {
@@ -44,21 +45,17 @@ func (s *Service) OwnBacklogs(group string) (list []Backlog) {
 		}
 		list = append(list, b)
 	})
-	return list
+	return list, nil
 }
 
-func (s *Service) serveBacklogs(_ context.Context, group string) ([]Backlog, error) {
-	return s.OwnBacklogs(group), nil
-}
-
-// Backlogs joins OwnBacklogs of the brokers that answer in time.
-func (s *Service) Backlogs(ctx context.Context, group string) (list []Backlog) {
-	if Enabled(s.o.Node.Image()) != nil {
+// Backlogs returns the backlogs of all groups, in the partitions whose leaders answer in time.
+func (s *Service) Backlogs(ctx context.Context) (list []Backlog) {
+	if !s.running() || Enabled(s.o.Node.Image()) != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTime)
+	ctx, cancel := context.WithTimeout(ctx, backlogTime)
 	defer cancel()
-	for _, o := range methodBacklogs.CallAll(ctx, s.o.Node, s.o.Node.LiveBrokers(), group) {
+	for _, o := range methodBacklogs.CallAll(ctx, s.o.Node, s.o.Node.LiveBrokers(), struct{}{}) {
 		list = append(list, o.Result...)
 	}
 	return list

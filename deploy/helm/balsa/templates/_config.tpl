@@ -37,7 +37,7 @@
 {{- $config := dict -}}
 {{- include "balsa.flatten" (dict "from" .Values.config "into" $config "prefix" "") -}}
 {{- $identity := "(node|broker).id|log.dirs?|join|bootstrap.expect" -}}
-{{- $addresses := "(advertised.)?listeners|.*[.](listen|advertise|gateway.port)" -}}
+{{- $addresses := "(advertised.)?listeners|.*[.](listen|advertise|gateway.port|grpc.port)" -}}
 {{- range $name, $value := $config -}}
   {{- $short := trimPrefix "balsa." $name -}}
   {{- if regexMatch (printf "^(%s|%s)$" $identity $addresses) $short -}}

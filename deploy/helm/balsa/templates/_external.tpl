@@ -16,8 +16,10 @@ names the container's port. Kafka and RocketMQ tell clients where to connect, so
 {{- define "balsa.externalPorts" -}}
 {{- if .Values.external.enabled }}
 {{- $ports := dict "kafka" 9092 "amqp" (include "balsa.amqpPort" .) "rocketmq" 9876 "rocketmqGateway" 10911 }}
+{{- $_ := set $ports "rocketmqGrpc" 8081 }}
 {{- if eq .Values.external.type "NodePort" }}
   {{- $ports = dict "kafka" "3009{id}" "amqp" "3067{id}" "rocketmq" "3087{id}" "rocketmqGateway" "3091{id}" }}
+  {{- $_ := set $ports "rocketmqGrpc" "3081{id}" }}
 {{- end }}
 {{- $ports = mergeOverwrite $ports (.Values.external.ports | default dict) }}
 {{- if has "kafka" .Values.external.protocols }}
@@ -29,6 +31,9 @@ amqp: { port: "{{ $ports.amqp }}", target: amqp }
 {{- if has "rocketmq" .Values.external.protocols }}
 rocketmq: { port: "{{ $ports.rocketmq }}", target: rocketmq-ext, listen: 9877 }
 rocketmqGateway: { port: "{{ $ports.rocketmqGateway }}", target: rocketmq-gw-ext, listen: 10921, advertised: true }
+{{- end }}
+{{- if has "rocketmqGrpc" .Values.external.protocols }}
+rocketmqGrpc: { port: "{{ $ports.rocketmqGrpc }}", target: rocketmq-grpc }
 {{- end }}
 {{- end }}
 {{- end -}}

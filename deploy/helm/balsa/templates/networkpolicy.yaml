@@ -16,6 +16,7 @@ spec:
         - { port: kafka }
         - { port: amqp }
         - { port: rocketmq }
+        - { port: rocketmq-grpc }
         - { port: rocketmq-gw }
         - { port: rocketmq-vip }
         - { port: http }

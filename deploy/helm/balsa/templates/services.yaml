@@ -14,6 +14,7 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: {{ include "balsa.amqpPort" . }}, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
     - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
     - { name: cluster, port: 9192, targetPort: cluster }
@@ -23,7 +24,8 @@ spec:
 ---
 # The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
 # the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
-# RocketMQ clients use balsa:9876 as their name server, and then learn the addresses of all brokers.
+# RocketMQ clients use balsa:9876 as their name server, and then learn the addresses of all brokers. RocketMQ 5's
+# gRPC clients use only balsa:8081.
 apiVersion: v1
 kind: Service
 metadata:
@@ -40,6 +42,7 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: {{ include "balsa.amqpPort" . }}, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 {{- range until (max (int .Values.replicaCount) (include "balsa.initialCount" .) | int) }}
 {{- $pod := print (include "balsa.name" $) "-" (add1 .) }}
 ---
@@ -58,6 +61,7 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: {{ include "balsa.amqpPort" $ }}, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: gossip, port: 9193, targetPort: gossip }
     {{- if $.Values.stableAddresses }}
     - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }

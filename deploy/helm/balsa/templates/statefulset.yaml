@@ -80,6 +80,7 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: {{ include "balsa.amqpPort" . }} }
             - { name: rocketmq, containerPort: 9876 }
+            - { name: rocketmq-grpc, containerPort: 8081 }
             - { name: rocketmq-gw, containerPort: 10911 }
             - { name: rocketmq-vip, containerPort: 10909 }
             - { name: cluster, containerPort: 9192 }

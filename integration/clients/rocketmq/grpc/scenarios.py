@@ -37,6 +37,7 @@ def started(kind, *args, **options):
     with starting:
         client = kind(CONFIGURATION, *args, tls_enable=TLS, **options)
         client.startup()
+    time.sleep(2)  # RocketMQ refuses a consumer until its settings have arrived, which startup does not wait for.
     return client
 
 
