@@ -78,20 +78,34 @@ func (r *Run) compareRocketMQ(syncFlush bool) error {
 	}
 	defer client.close()
 	progress("   starting RocketMQ")
-	o := peers.RocketMQOptions{
-		SyncFlush: syncFlush, JVM: []string{peers.KeepCompilerThreads}, Settings: rocketMQSettings,
-		Launcher: r.launcher,
+	cluster, peer, err := r.rocketMQProduct(peers.RocketMQOptions{SyncFlush: syncFlush})
+	if err != nil {
+		return err
 	}
+	defer cluster.Close()
+
+	// RocketMQ is first, so that its brokers and the client warm up at the same time.
+	return r.alternate([]product{peer, r.balsaForRocketMQ(report.Balsa, "")}, func(c *comparison) error {
+		if c.isBalsa {
+			return c.driveRocketMQ(client, c.brokers.NameServers())
+		}
+		return c.driveRocketMQ(client, cluster.NameServer)
+	})
+}
+
+// rocketMQProduct starts RocketMQ for all its turns. The caller must close the cluster.
+func (r *Run) rocketMQProduct(o peers.RocketMQOptions) (*peers.Cluster, product, error) {
+	o.JVM, o.Settings, o.Launcher = []string{peers.KeepCompilerThreads}, rocketMQSettings, r.launcher
 	if r.short { // Small files let a trial run reach trimRocketMQ.
 		o.Settings = append(o.Settings, "mappedFileSizeCommitLog=524288", "deleteCommitLogFilesInterval=0")
 	}
 	cluster, err := peers.StartRocketMQ(r.timeout(10*time.Minute), r.dir, o)
 	if err != nil {
-		return err
+		return nil, product{}, err
 	}
-	defer cluster.Close()
+
 	// Idle brokers poll their logs, so they are frozen during Balsa's turns.
-	peer := product{rocketMQName, func(t trial) error {
+	return cluster, product{rocketMQName, func(t trial) error {
 		c := r.attach(cluster)
 		c.jvms = []*jvmGroup{{processes: c.nodes}}
 		var errs []error
@@ -104,14 +118,7 @@ func (r *Run) compareRocketMQ(syncFlush bool) error {
 		}
 		syscall.Sync()
 		return errors.Join(errs...)
-	}}
-	// RocketMQ is first, so that its brokers and the client warm up at the same time.
-	return r.alternate([]product{peer, r.balsaForRocketMQ(report.Balsa, "")}, func(c *comparison) error {
-		if c.isBalsa {
-			return c.driveRocketMQ(client, c.brokers.NameServers())
-		}
-		return c.driveRocketMQ(client, cluster.NameServer)
-	})
+	}}, nil
 }
 
 // balsaForRocketMQ is Balsa with ports for RocketMQ's clients. An empty binary selects the current build.

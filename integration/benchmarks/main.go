@@ -82,6 +82,8 @@ var sections = slices.Concat(figureSections, []section{
 	check("zeromq", "ZeroMQ sockets, compared with zmq.proxy", 240, compareZeroMQ),
 	check("curve", "ZeroMQ sockets with CURVE, compared with zmq.proxy with CURVE", 120, compareCurve),
 	check("rocketmq-sync", "Compared with RocketMQ with SYNC_FLUSH", 340, rocketMQ("rocketmq-sync", true)).withJVM(5),
+	check("rocketmq-grpc", "gRPC clients, compared with RocketMQ's proxy", 200, compareGRPC).withJVM(5),
+	check("rocketmq-waiting", "10,000 waiting gRPC consumers in a broker of 1 GiB", 60, waitingConsumers),
 	check("bystanders", "Clients of all protocols beside troubled ones", 1000, bystandersOfBalsa),
 	check("bystanders-kafka", "Clients beside troubled ones, compared with Kafka", 650, bystandersOfKafka).withJVM(1),
 	check("bystanders-rabbitmq", "Clients beside troubled ones, compared with RabbitMQ", 1200, bystandersOfRabbitMQ),

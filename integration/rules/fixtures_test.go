@@ -111,7 +111,7 @@ func ordinaryUser(c *cell) login {
 func (c *cell) user(operations ...kadm.ACLOperation) login {
 	user := login{name: uniqueName("user"), password: password}
 	c.must(c.api(root, http.MethodPut, "/api/users/"+user.name, object{"password": password, "tags": ""}, nil))
-	if c.frontEnd == rocketMQ {
+	if c.frontEnd == rocketMQ || c.frontEnd == grpc {
 		c.must(c.balsa(c.Context(), "user", "secret", user.name, "--secret-file", "-"))
 	}
 	const exchanges = "balsa:exchange:/:*"

@@ -60,7 +60,7 @@ func readingEnds(create kind, revoke func(*cell, login, *destination)) check {
 // changePassword changes what the cell's front end checks, which for RocketMQ is the secret.
 func changePassword(c *cell, user login, _ *destination) {
 	what := "password"
-	if c.frontEnd == rocketMQ {
+	if c.frontEnd == rocketMQ || c.frontEnd == grpc {
 		what = "secret"
 	}
 	c.must(c.balsa(c.Context(), "user", what, user.name, "--generate"))

@@ -38,11 +38,14 @@ func TestAdministration(t *testing.T) {
 	everywhere(wire.UpdateAndCreateTopic, queues(1)...)
 	everywhere(wire.UpdateAndCreateTopic, queues(2, wire.Text("attributes", "+message.type=FIFO"))...)
 	expectBody(t, c.Do(wire.GetTopicConfig, nil, topic), `"readQueueNums":2`)
+	everywhere(wire.UpdateAndCreateTopic, queues(1, wire.Int("perm", 4))...)
+	expectBody(t, c.Do(wire.GetTopicConfig, nil, topic), `"perm":4,"readQueueNums":2`, `"writeQueueNums":1`)
+	expectCode(t, c.Do(wire.SendMessageV2, []byte("x"), rocketmqtest.SendFields("orders", 0)...), wire.NoPermission, "")
+	everywhere(wire.UpdateAndCreateTopic, queues(2)...)
 	for remark, fields := range map[string][]wire.Field{
-		"cannot be reduced": queues(1),
-		"must be from 1":    queues(2, wire.Int("readQueueNums", 0)),
-		"use ACLs":          queues(2, wire.Int("perm", 4)),
-		"is not supported":  queues(2, wire.Text("attributes", "+cleanup.policy=COMPACTION")),
+		"must be from 1":   queues(2, wire.Int("readQueueNums", 0)),
+		"perm must be":     queues(2, wire.Int("perm", 8)),
+		"is not supported": queues(2, wire.Text("attributes", "+cleanup.policy=COMPACTION")),
 	} {
 		expectCode(t, c.Do(wire.UpdateAndCreateTopic, nil, fields...), wire.SystemError, remark)
 	}

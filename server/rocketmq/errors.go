@@ -22,12 +22,13 @@ const maxRemark = 1000
 type codedError struct {
 	code wire.Code
 	text string
+	kind refusal.Kind // optional; gRPC has more codes than remoting
 }
 
 func (e *codedError) Error() string { return e.text }
 
 func refuse(code wire.Code, format string, args ...any) error {
-	return &codedError{code, fmt.Sprintf(format, args...)}
+	return &codedError{code: code, text: fmt.Sprintf(format, args...)}
 }
 
 func noTopic(name string) error {

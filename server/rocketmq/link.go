@@ -106,6 +106,9 @@ func (r *request) refusal(err error) error {
 		return nil
 	}
 	kind := refusal.KindOf(err)
+	if e, ok := errors.AsType[*codedError](err); ok {
+		kind = e.kind
+	}
 	if errors.Is(err, wire.ErrTooLarge) {
 		kind = refusal.TooLarge
 	}

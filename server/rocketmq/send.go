@@ -248,8 +248,8 @@ func (m *send) inflate(w *gateway.Writer, maxBytes int) error {
 }
 
 func tooLargeFor(topic string) error {
-	return refusal.Errorf(refusal.TooLarge, "the message or batch is larger than max.message.bytes of the topic "+
-		"%.200q; raise it with `balsa topic alter`", topic)
+	return &codedError{wire.MessageIllegal, fmt.Sprintf("the message or batch is larger than max.message.bytes of the "+
+		"topic %.200q; raise it with `balsa topic alter`", topic), refusal.TooLarge}
 }
 
 // createForSend creates the topic of a send. The connection's later requests wait, so that its sends keep their order.

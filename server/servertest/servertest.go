@@ -42,8 +42,15 @@ func Start(t testing.TB, settings map[string]string) *Broker {
 
 // StartCluster is like Start for n brokers, whose IDs begin at 1. They bootstrap a cluster unless their data directories
 // already belong to one. Brokers that require a login talk in plaintext, unless their settings give them credentials.
-func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) (brokers []*Broker) {
+func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) []*Broker {
 	t.Helper()
+	return StartClusterIn(t, server.Environment{}, n, settings)
+}
+
+// StartClusterIn is like StartCluster, and runs the brokers in an environment.
+func StartClusterIn(t testing.TB, env server.Environment, n int, settings func(id int) map[string]string) []*Broker {
+	t.Helper()
+	var brokers []*Broker
 	for id := 1; id <= n; id++ {
 		static := map[string]string{"node.id": strconv.Itoa(id), "balsa.bootstrap.expect": strconv.Itoa(n)}
 		if id > 1 {
@@ -53,7 +60,7 @@ func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) 
 		if c, err := config.NewBroker(static); err == nil && c.RequiresLogin() && c.ClusterSecret() == "" {
 			static[config.ClusterSecuritySetting] = c.ClusterSecurity()
 		}
-		brokers = append(brokers, Launch(t, static))
+		brokers = append(brokers, launchIn(t, env, static))
 	}
 	// Brokers that stop one by one would each try to hand their partitions over.
 	t.Cleanup(func() {
@@ -72,13 +79,18 @@ func StartCluster(t testing.TB, n int, settings func(id int) map[string]string) 
 // Launch is like Start, but does not wait until the broker is ready.
 func Launch(t testing.TB, settings map[string]string) *Broker {
 	t.Helper()
+	return launchIn(t, server.Environment{}, settings)
+}
+
+func launchIn(t testing.TB, env server.Environment, settings map[string]string) *Broker {
+	t.Helper()
 	static := loopback.Broker(t)
 	static["log.dirs"] = filepath.Join(t.TempDir(), "data")
 	maps.Copy(static, settings)
 	c := testbed.Config(t, static)
 	o := server.Options{Config: c, Version: "test"}
 	o.Logger, o.Tail = server.NewLogger(c, testbed.Log(t))
-	s, err := server.Start(t.Context(), o)
+	s, err := server.StartIn(t.Context(), o, env)
 	testkit.Must(t, err)
 	_, address, _ := strings.Cut(c.Listeners()[0], "://")
 	b := &Broker{Server: s, Config: c, Log: o.Tail, Address: address, t: t}

@@ -13,7 +13,7 @@ var pages = []string{
 	"docs/design/safety.md", "docs/design/queues.md", "docs/design/share.md", "docs/design/sleep.md",
 	"docs/design/rocketmq.md", "docs/design/tiered.md", "docs/design/backup.md", "docs/design/object-store.md",
 	"docs/design/mirror.md", "docs/design/schemas.md", "docs/design/gateway.md", "docs/design/links.md",
-	"docs/design/mirror-queues.md",
+	"docs/design/mirror-queues.md", "docs/design/rocketmq-grpc.md",
 }
 
 var ruleRow = regexp.MustCompile(`(?m)^\| ([QSLRMTEGAK]?[0-9]+) \|`)

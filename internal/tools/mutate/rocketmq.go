@@ -187,4 +187,29 @@ var ofRocketMQ = []removal{
 		"s.owed.add(r.stored(group), position)", "false",
 		"server/rocketmq", "TestRuleR14RefusedSendBackLosesNothing",
 	},
+	{
+		rq + 15, "only the latest receipt settles a message", "service/rocketmq/pop",
+		"st.deliveries > 0 && r.Stamp == s.stamp(st)", "st.deliveries > 0",
+		"server/rocketmq/grpc", "TestMessageReturnsUntilItIsAcknowledged",
+	},
+	{
+		rq + 16, "an invisible message holds up its lane", "service/rocketmq/pop",
+		"case s.blocked(st.lane, now):", "case now < 0:",
+		"service/rocketmq/pop", "TestRuleR16ScheduleFollowsItsModel",
+	},
+	{
+		rq + 16, "a new message waits for its lane", "service/rocketmq/pop",
+		"return !busy || a.fresh[last]", "return !busy || last >= 0",
+		"server/rocketmq/grpc", "TestOrderedGroupKeepsTheOrderOfEachMessageGroup",
+	},
+	{
+		rq + 17, "another commit replaces the ledger", "service/coordinator/group",
+		"case current.ID != 0 && current.ID == r.Have.ID:", "case r.Have.ID != 0:",
+		"server/rocketmq/grpc", "TestGroupSharesItsOffsetWithOtherClients",
+	},
+	{
+		rq + 18, "a message is settled only after its dead letter", "server/rocketmq",
+		"to, failure = &unstored, err", "failure = err",
+		"server/rocketmq/grpc", "TestMessageStaysWhileItsDeadLetterIsRefused",
+	},
 }

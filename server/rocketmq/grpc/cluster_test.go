@@ -23,11 +23,11 @@ const forever = time.Hour
 
 type broker struct {
 	*servertest.Broker
-	t *testing.T
+	t testing.TB
 }
 
 // settingsWith returns the settings of a broker. Each further setting is NAME=VALUE.
-func settingsWith(t *testing.T, more ...string) map[string]string {
+func settingsWith(t testing.TB, more ...string) map[string]string {
 	settings := map[string]string{
 		"balsa.rocketmq.listen": loopback.Any(t), "balsa.rocketmq.gateway.port": "0", "offsets.topic.num.partitions": "1",
 		"connection.failed.authentication.delay.ms": "0",
@@ -99,7 +99,7 @@ func (b broker) set(kind kmsg.ConfigResourceType, name string, settings ...strin
 // client fails its test if a call fails.
 type client struct {
 	*rocketmqtest.GRPC
-	t   *testing.T
+	t   testing.TB
 	ctx context.Context
 }
 
@@ -176,7 +176,7 @@ func bodies(messages []*messaging.Message) (list []string) {
 	return list
 }
 
-func expect(t *testing.T, got any, want string) {
+func expect(t testing.TB, got any, want string) {
 	t.Helper()
 	if fmt.Sprint(got) != want {
 		t.Fatalf("\n got %v\nwant %s", got, want)

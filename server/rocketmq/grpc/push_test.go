@@ -1,12 +1,17 @@
 package grpc_test
 
 import (
+	"context"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/balsa-broker/balsa/internal/retry"
 	"github.com/balsa-broker/balsa/internal/testkit"
 	"github.com/balsa-broker/balsa/protocol/rocketmq/messaging"
+	"github.com/balsa-broker/balsa/server"
 	"github.com/balsa-broker/balsa/server/rocketmq/rocketmqtest"
+	"github.com/balsa-broker/balsa/server/servertest"
 )
 
 func pushRequest(attempt string) *messaging.ReceiveMessageRequest {
@@ -52,4 +57,55 @@ func TestClientNeedsNoSettings(t *testing.T) {
 	testkit.Must(t, c.Do(c.ctx, "Heartbeat", pushHeartbeat))
 	testkit.Must(t, c.Do(c.ctx, "Heartbeat", &messaging.HeartbeatRequest{ClientType: messaging.Producer}))
 	expectCode(t, c.Do(c.ctx, "Heartbeat", &messaging.HeartbeatRequest{ClientType: 5}), messaging.UnrecognizedClientType)
+}
+
+// A message is held for a minute, and its consumer may be silent for half of that. Both are a fifteenth here.
+func TestPushConsumerKeepsItsMessagesAtAnotherBroker(t *testing.T) {
+	const speedup = 15
+	t.Parallel()
+	var brokers []broker
+	env := server.Environment{RenewalSpeedup: speedup}
+	for _, b := range servertest.StartClusterIn(t, env, 3, func(int) map[string]string { return settingsWith(t) }) {
+		brokers = append(brokers, broker{b, t})
+	}
+	brokers[0].createTopic("orders", 1)
+	leader := brokers[0].leaderOf("orders")
+	before, after, rival := brokers[leader].dial(), brokers[(leader+1)%3].dial(), brokers[(leader+2)%3].dial()
+	after.ID = before.ID
+	before.send("orders", "held")
+	before.take(pushRequest("1"), 1)
+
+	// The consumer sends only heartbeats, for longer than the message is held, before and after it loses its broker.
+	keep := func(c client) {
+		ctx, silence := context.WithCancel(t.Context())
+		var beating sync.WaitGroup
+		defer beating.Wait()
+		defer silence()
+		beating.Go(func() {
+			for _ = c.Do(ctx, "Heartbeat", pushHeartbeat); retry.Sleep(ctx, 50*time.Millisecond) == nil; {
+				_ = c.Do(ctx, "Heartbeat", pushHeartbeat)
+			}
+		})
+		for end := time.Now().Add(70 * time.Second / speedup); time.Now().Before(end); {
+			rival.expectNothing("billing", "orders")
+		}
+	}
+	keep(before)
+	testkit.Must(t, after.Do(t.Context(), "Heartbeat", pushHeartbeat))
+	brokers[leader].Stop()
+	keep(after)
+
+	again := rival.receive("billing", "orders", 1)
+	expect(t, []any{bodies(again), again[0].SystemProperties.DeliveryAttempt}, "[[held] 2]")
+}
+
+func TestMissedResponseIsNotRenewed(t *testing.T) {
+	t.Parallel()
+	env := server.Environment{RenewalSpeedup: 30}
+	b := broker{servertest.StartClusterIn(t, env, 1, func(int) map[string]string { return settingsWith(t) })[0], t}
+	b.createTopic("orders", 1)
+	c := b.dial()
+	c.send("orders", "missed")
+	c.take(pushRequest("1"), 1)
+	expect(t, bodies(c.take(pushRequest("1"), 1)), "[missed]")
 }

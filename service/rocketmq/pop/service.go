@@ -1,6 +1,6 @@
 // Package pop delivers messages to RocketMQ's POP consumers, which include all consumers of the gRPC protocol. Any
 // member of a group receives from any partition. A delivered message is invisible to the group for some time, and
-// returns unless it is acknowledged. See docs/design/rocketmq.md.
+// returns unless it is acknowledged. See docs/design/rocketmq-grpc.md.
 //
 // A group has a ledger in each partition, which the frames of package share replicate. The package serves both the
 // gateway, to which a consumer is connected (receive.go), and the partition's leader (take.go and settle.go).
