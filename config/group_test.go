@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,7 +75,8 @@ func TestDescribeGroup(t *testing.T) {
 	if len(got) != len(Settings(ScopeGroup)) {
 		t.Fatal(got)
 	}
-	beat, session := got[4], got[5]
+	i := slices.IndexFunc(got, func(e Entry) bool { return e.Name == "consumer.heartbeat.interval.ms" })
+	beat, session := got[i], got[i+1]
 	if session.Source != SourceGroup || session.Value != "50000" || session.ReadOnly || len(session.Synonyms) != 2 ||
 		session.Synonyms[1] != (Synonym{Name: "group.consumer.session.timeout.ms", Value: "45000", Source: SourceDefault}) {
 		t.Errorf("%+v", session)

@@ -19,6 +19,7 @@ func (s *Server) resizeBudget(node *cluster.Node) {
 		b.Observe(measured)
 		b.Resize(s.o.Memory.brokerHeap(), memory.State{
 			AwakeReplicas: node.Awake(), SleepingReplicas: node.Sleeping(), Connections: s.listener.Connections(),
+			WaitingCalls: s.listener.WaitingCalls(),
 		})
 		if b.Strained() {
 			s.o.Memory.strained.Store(true)

@@ -65,6 +65,7 @@ func (s *Server) estimateUses(node *cluster.Node) []api.MemoryUse {
 	var state memory.State
 	var producers, groups, unused, transactions int64
 	state.Connections, state.AwakeReplicas = s.listener.Connections(), node.Awake()
+	state.WaitingCalls = s.listener.WaitingCalls()
 	for p := range node.LoadedReplicas() {
 		if p.Sleep().Point() != nil && !p.Sleep().Unwritten() {
 			state.SleepingReplicas++

@@ -90,7 +90,7 @@ func (c *comparison) driveGRPC(broker, endpoints string) error {
 	})
 }
 
-// waitingConsumers lets consumers wait at one broker, each on a connection of its own, and then gives each a message.
+// waitingConsumers lets consumers wait at one broker, ten on each connection, and then gives each a message.
 func waitingConsumers(r *Run) error {
 	const limitMiB, groups, topic = 1024, 100, "waited-for"
 	c, err := harness.New(harness.Options{Nodes: 1, Dir: filepath.Join(r.dir, "cluster"), RocketMQ: true, GRPC: true,
@@ -114,8 +114,14 @@ func waitingConsumers(r *Run) error {
 	count := max(r.sized(10_000), groups)
 	consumers, ctx := errgroup.WithContext(r.timeout(5 * time.Minute))
 	var started atomic.Int64
+	var connection *rocketmqtest.GRPC
 	for i := range count {
-		consumers.Go(func() error { return receiveOne(ctx, node.GRPCAddr, fmt.Sprint("group", i%groups), topic, &started) })
+		if i%10 == 0 {
+			connection = rocketmqtest.DialGRPC(node.GRPCAddr)
+		}
+		client := new(*connection)
+		client.ID = fmt.Sprint("consumer", i)
+		consumers.Go(func() error { return receiveOne(ctx, client, fmt.Sprint("group", i%groups), topic, &started) })
 		time.Sleep(time.Millisecond)
 	}
 	err = harness.Until(ctx, 100*time.Millisecond, "wait for the consumers", func() error {
@@ -150,9 +156,8 @@ func waitingConsumers(r *Run) error {
 }
 
 // receiveOne runs a consumer until it has one message.
-func receiveOne(ctx context.Context, endpoint, group, topic string, started *atomic.Int64) error {
-	client, err := startGRPCConsumer(ctx, endpoint, group)
-	if err != nil {
+func receiveOne(ctx context.Context, client *rocketmqtest.GRPC, group, topic string, started *atomic.Int64) error {
+	if err := startGRPCConsumer(ctx, client, group); err != nil {
 		return err
 	}
 	started.Add(1)

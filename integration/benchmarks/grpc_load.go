@@ -76,16 +76,15 @@ func createGRPCTopic(ctx context.Context, broker, name string) error {
 }
 
 // startGRPCConsumer connects a simple consumer, which lasts until ctx ends.
-func startGRPCConsumer(ctx context.Context, endpoint, group string) (*rocketmqtest.GRPC, error) {
-	client := rocketmqtest.DialGRPC(endpoint)
+func startGRPCConsumer(ctx context.Context, client *rocketmqtest.GRPC, group string) error {
 	settings, err := client.Telemetry(ctx, &messaging.Settings{
 		ClientType: messaging.SimpleConsumer, Subscription: &messaging.Subscription{Group: rocketmqtest.Name(group)},
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	context.AfterFunc(ctx, func() { settings.Close(); client.Close() })
-	return client, settings.Next(&messaging.TelemetryCommand{})
+	return settings.Next(&messaging.TelemetryCommand{})
 }
 
 // startGRPCLoad creates a topic, and connects three producers and three consumers, in turn to each endpoint.
@@ -99,8 +98,8 @@ func startGRPCLoad(ctx context.Context, broker, endpoints string) (*grpcLoad, er
 	for i := range 3 {
 		producer := rocketmqtest.DialGRPC(list[i%len(list)])
 		context.AfterFunc(ctx, producer.Close)
-		consumer, err := startGRPCConsumer(ctx, list[i%len(list)], l.name)
-		if err != nil {
+		consumer := rocketmqtest.DialGRPC(list[i%len(list)])
+		if err := startGRPCConsumer(ctx, consumer, l.name); err != nil {
 			return nil, err
 		}
 		l.producers, l.consumers = append(l.producers, producer), append(l.consumers, consumer)

@@ -30,6 +30,7 @@ func grpcSender(c *cell, user login, to *destination) (sendFunc, error) {
 	return func(m message) error {
 		sent := rocketmqtest.Message(to.name, m.body)
 		sent.SystemProperties.Keys = strings.Fields(m.key)
+		sent.SystemProperties.MessageGroup = "lane-50" // selects the first of up to eight partitions
 		_, err := client.Send(c.Context(), sent)
 		return grpcError(err)
 	}, nil

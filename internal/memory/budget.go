@@ -28,7 +28,8 @@ const (
 	awakeReplicaBytes     = 72 << 10
 	sleepingReplicaBytes  = 13 << 10
 	connectionBytes       = 32 << 10
-	unwrittenReplicaBytes = 4 << 10 // while it is loaded
+	callBytes             = 24 << 10 // of gRPC, while it waits
+	unwrittenReplicaBytes = 4 << 10  // while it is loaded
 )
 
 // Budget is the memory of one broker. All methods are safe for concurrent use.
@@ -105,15 +106,17 @@ func NewBudget(heap int64) *Budget {
 }
 
 // State counts the objects that take memory even without traffic.
-type State struct{ AwakeReplicas, SleepingReplicas, Connections int }
+type State struct{ AwakeReplicas, SleepingReplicas, Connections, WaitingCalls int }
 
 // ReplicaBytes returns the estimate for the replicas, as if all had been written.
 func (s State) ReplicaBytes() int64 {
 	return int64(s.AwakeReplicas)*awakeReplicaBytes + int64(s.SleepingReplicas)*sleepingReplicaBytes
 }
 
-// ConnectionBytes returns the estimate for the connections.
-func (s State) ConnectionBytes() int64 { return int64(s.Connections) * connectionBytes }
+// ConnectionBytes returns the estimate for the connections and their waiting calls.
+func (s State) ConnectionBytes() int64 {
+	return int64(s.Connections)*connectionBytes + int64(s.WaitingCalls)*callBytes
+}
 
 // Resize divides the memory that the state leaves among the pools. A quarter always remains for them, so that a broker
 // with too many replicas still works. Measured memory that nothing explains can reduce that to an eighth.
@@ -164,6 +167,11 @@ func (b *Budget) AwakeReplicas() int { return int(b.total() / 2 / awakeReplicaBy
 
 // Connections returns how many clients may be connected.
 func (b *Budget) Connections() int { return int(b.total() * 3 / 4 / connectionBytes) }
+
+// FitsConnections reports whether the connections and the waiting calls of a state fit into the memory for connections.
+func (b *Budget) FitsConnections(s State) bool {
+	return s.ConnectionBytes() <= int64(b.Connections())*connectionBytes
+}
 
 // LargestInput returns the size of the largest request or transaction. Only one of this size is in memory at a time.
 func (b *Budget) LargestInput() int64 { return b.Heap() * 9 / 16 }

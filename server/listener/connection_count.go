@@ -1,6 +1,10 @@
 package listener
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/balsa-broker/balsa/internal/memory"
+)
 
 // memoryLimit is the name of the one limit that is not a setting.
 const memoryLimit = "the memory limit"
@@ -10,6 +14,7 @@ type connectionCount struct {
 	mu     sync.Mutex // guards all below
 	total  int
 	byHost map[string]int
+	calls  int // see Conn.BeginWait
 }
 
 // add counts a connection. If that would exceed a limit, it counts nothing and returns the name of the limit's setting.
@@ -20,7 +25,7 @@ func (t *connectionCount) add(host string, o *Options) (exceeded string) {
 	switch {
 	case t.total >= c.MaxConnections():
 		return "max.connections"
-	case t.total >= o.Memory.Connections():
+	case !o.Memory.FitsConnections(memory.State{Connections: t.total + 1, WaitingCalls: t.calls}):
 		return memoryLimit
 	case t.byHost[host] >= c.MaxConnectionsFrom(host):
 		return "max.connections.per.ip"
@@ -48,4 +53,32 @@ func (t *connectionCount) count() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.total
+}
+
+// WaitingCalls returns the number of calls between BeginWait and EndWait.
+func (s *Server) WaitingCalls() int {
+	s.clients.mu.Lock()
+	defer s.clients.mu.Unlock()
+	return s.clients.calls
+}
+
+// BeginWait counts a call that keeps a goroutine while it waits, and reports whether there is memory for it. If so, the
+// caller must call EndWait. Such calls share the memory for connections, but leave some for other clients.
+func (c *Conn) BeginWait() bool {
+	t, budget := &c.s.clients, c.s.o.Memory
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	const spared = 32
+	if !budget.FitsConnections(memory.State{Connections: t.total + budget.Connections()/spared, WaitingCalls: t.calls + 1}) {
+		return false
+	}
+	t.calls++
+	return true
+}
+
+// EndWait undoes a successful BeginWait.
+func (c *Conn) EndWait() {
+	c.s.clients.mu.Lock()
+	defer c.s.clients.mu.Unlock()
+	c.s.clients.calls--
 }

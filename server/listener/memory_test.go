@@ -183,3 +183,26 @@ func TestInputDoesNotWaitForAnotherProtocolsPool(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingCallsShareTheMemoryForConnections(t *testing.T) {
+	s := newServer(nil, 0)
+	s.o.Memory = memory.NewBudget(64 << 20)
+	c, connections := &Conn{s: s}, s.o.Memory.Connections()
+	for c.BeginWait() {
+		if s.WaitingCalls() > 2*connections {
+			t.Fatal("the calls have no limit")
+		}
+	}
+
+	for s.clients.add("host", &s.o) == "" {
+	}
+	if got := s.Connections(); got == 0 || got > connections/16 {
+		t.Errorf("%d of %d connections fit beside the calls", got, connections)
+	}
+	for s.WaitingCalls() > 0 {
+		c.EndWait()
+	}
+	if limit := s.clients.add("host", &s.o); limit != "" {
+		t.Errorf("without calls, a connection exceeds %s", limit)
+	}
+}

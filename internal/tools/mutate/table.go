@@ -748,7 +748,7 @@ var ofLogs = []removal{
 		"service/coordinator/group", "TestRule16StaleCoordinatorIsSilent",
 	},
 	{
-		16, "ListGroups follows a VerifyLeader", "service/coordinator/group",
+		16, "ListGroups follows a VerifyLeader", "service/coordinator/group:ListGroups",
 		"if err := s.lead.Verify(ctx); err != nil {", "if err := ctx.Err(); err != nil {",
 		"service/coordinator/group", "TestRule16StaleCoordinatorIsSilent",
 	},

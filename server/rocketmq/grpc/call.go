@@ -32,8 +32,8 @@ var methods = map[string]method{
 	"AckMessage":                      unary((*call).ack),
 	"ChangeInvisibleDuration":         unary((*call).changeInvisible),
 	"ForwardMessageToDeadLetterQueue": unary((*call).giveUp),
-	"ReceiveMessage":                  (*call).receive,
-	telemetry:                         (*call).telemetry,
+	"ReceiveMessage":                  waiting((*call).receive),
+	telemetry:                         waiting((*call).telemetry),
 }
 
 const telemetry = "Telemetry"
@@ -151,6 +151,19 @@ func unary[Q any, P interface {
 		return x.write(response)
 	}
 }
+
+// waiting returns the method for a call that may last long.
+func waiting(serve method) method {
+	return func(x *call) error {
+		if !x.conn.nc.BeginWait() {
+			return errTooManyWaits
+		}
+		defer x.conn.nc.EndWait()
+		return serve(x)
+	}
+}
+
+var errTooManyWaits = refuse(messaging.TooManyRequests, "the broker has no memory for more waiting clients")
 
 // readRequest authenticates the call, and decodes its only request. That stays charged to the budget only if it is a
 // send, which must release it.

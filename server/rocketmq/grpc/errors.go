@@ -80,7 +80,7 @@ func streamStatus(code messaging.Code) string {
 	switch {
 	case code == messaging.Unauthorized:
 		return statusUnauthenticated
-	case code < messaging.InternalServerError:
+	case code < messaging.InternalServerError && code != messaging.TooManyRequests:
 		return statusInvalidArgument
 	}
 	return statusUnavailable
