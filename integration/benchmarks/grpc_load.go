@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -129,6 +130,9 @@ func startGRPCLoad(ctx context.Context, broker, endpoints string) (*grpcLoad, er
 	for _, consumer := range slices.Concat(l.consumers, l.consumers) {
 		consumers.Go(func() error { return l.consume(consumer) })
 	}
+	for _, consumer := range l.consumers {
+		consumers.Go(func() error { return l.beat(consumer) })
+	}
 	return l, l.await(l.pass.Load())
 }
 
@@ -158,6 +162,15 @@ func (l *grpcLoad) await(p *grpcPass) error {
 		return nil
 	})
 	return errors.Join(err, context.Cause(l.ctx))
+}
+
+// beat sends heartbeats, without which RocketMQ forgets a consumer.
+func (l *grpcLoad) beat(c *rocketmqtest.GRPC) (err error) {
+	heartbeat := &messaging.HeartbeatRequest{Group: l.request.Group, ClientType: messaging.SimpleConsumer}
+	for err == nil {
+		err = cmp.Or(c.Do(l.ctx, "Heartbeat", heartbeat), retry.Sleep(l.ctx, 10*time.Second))
+	}
+	return err
 }
 
 // consume acknowledges the messages of a batch concurrently, and then asks for the next one.
