@@ -55,9 +55,9 @@ func (b *Broker) RocketMQListeners() (list []RocketMQListener, explicit bool) {
 	return list, explicit
 }
 
-// RocketMQGRPCListeners returns the gRPC ports, with the names and hosts of the RocketMQ listeners. explicit is false if
-// the setting is absent. Only the first listener then has a port, and only if it has the name server's default port or
-// an arbitrary one. Brokers that share a machine therefore do not compete for it.
+// RocketMQGRPCListeners returns the gRPC ports, with the names and hosts of the RocketMQ listeners. explicit is false
+// if the setting is absent. Only the first listener then has a port, and only if it has the name server's default port
+// or an arbitrary one. Brokers that share a machine therefore do not compete for it.
 func (b *Broker) RocketMQGRPCListeners() (list []Listener, explicit bool) {
 	listeners, _ := b.RocketMQListeners()
 	ports, explicit := SplitList(b.v[RocketMQGRPC]), b.source[RocketMQGRPC] != SourceDefault
@@ -144,7 +144,8 @@ func (b *Broker) checkRocketMQ() *Error {
 		return bad(rocketMQGateway, "there must be one port for each listener in %s, which has %d", rocketMQListen,
 			len(list))
 	case len(SplitList(b.v[RocketMQGRPC])) > len(list):
-		return bad(RocketMQGRPC, "there can be one port for each listener in %s, which has %d", rocketMQListen, len(list))
+		return bad(RocketMQGRPC, "there can be one port for each listener in %s, which has %d", rocketMQListen,
+			len(list))
 	case advertised != 0 && advertised != len(list):
 		return bad(rocketMQAdvertise, "there must be one host for each listener in %s, which has %d", rocketMQListen,
 			len(list))

@@ -125,7 +125,8 @@ func (s *Server) rocketMQMembers(ctx context.Context) map[string]int {
 	return members
 }
 
-// popLags returns a function with the exact lag of a POP consumer group in a partition. It asks the leaders at most once.
+// popLags returns a function with the exact lag of a POP consumer group in a partition. It asks the leaders at most
+// once.
 func (s *Server) popLags() func(name string, p group.Partition) (lag int64, known bool) {
 	type key struct {
 		group     string

@@ -55,7 +55,10 @@ func TestEachKeyOfARocketMQMessageIsFound(t *testing.T) {
 
 func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
 	t.Parallel()
-	b := servertest.Start(t, map[string]string{"balsa.rocketmq.listen": loopback.Any(t), "balsa.rocketmq.gateway.port": "0"})
+	b := servertest.Start(t, map[string]string{
+		"balsa.rocketmq.listen":       loopback.Any(t),
+		"balsa.rocketmq.gateway.port": "0",
+	})
 	c, client := commands{t, b.Address}, rocketmqtest.DialGRPC(b.RocketMQGRPCAddress())
 	defer client.Close()
 	receive := func(count int) (all []*messaging.Message) {
@@ -74,15 +77,18 @@ func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
 	// The oldest message keeps the committed offset at 0.
 	messages := receive(3)
 	testkit.Must(t, client.Ack(t.Context(), "billing", messages[2]))
-	testkit.Must(t, client.Do(t.Context(), "ForwardMessageToDeadLetterQueue", &messaging.ForwardMessageToDeadLetterQueueRequest{
-		Group: rocketmqtest.Name("billing"), Topic: messages[1].Topic, ReceiptHandle: messages[1].SystemProperties.ReceiptHandle,
-	}))
+	testkit.Must(t, client.Do(t.Context(), "ForwardMessageToDeadLetterQueue",
+		&messaging.ForwardMessageToDeadLetterQueueRequest{
+			Group: rocketmqtest.Name("billing"), Topic: messages[1].Topic,
+			ReceiptHandle: messages[1].SystemProperties.ReceiptHandle,
+		}))
 	c.must("group list", "billing", "rocketmq")
 	c.must("group describe billing", "invisible: 1  dead letters: 1 (queue %DLQ%billing)")
 	c.must("group describe billing -o json", `"total_lag": 2`, `"invisible": 1`)
 
 	c.must("queue redrive %DLQ%billing")
-	if got := receive(2); string(got[0].Body)+string(got[1].Body) != "deadnew" && string(got[0].Body)+string(got[1].Body) != "newdead" {
+	got := receive(2)
+	if both := string(got[0].Body) + string(got[1].Body); both != "deadnew" && both != "newdead" {
 		t.Errorf("received %q and %q after the redrive, want dead and new", got[0].Body, got[1].Body)
 	}
 

@@ -46,8 +46,8 @@ func DevCommand() *cli.Command {
 		Name: "dev", Usage: "run a test cluster in one process",
 		ArgsUsage: "[status|stop|kill|start|restart|purge] [BROKER]",
 		Description: `The brokers listen for Kafka and AMQP clients on 127.0.0.1:9092, 9093 and so on, for RocketMQ
-clients on 9876, 9877 and so on (gRPC: 8081, 8082), and for HTTP on 9644, 9645 and so on. They share one process and fail
-together. For data that must survive, run balsa serve on several machines.
+clients on 9876, 9877 and so on (gRPC: 8081, 8082), and for HTTP on 9644, 9645 and so on. They share one process and
+fail together. For data that must survive, run balsa serve on several machines.
 
 An address that you set belongs to broker 1. Each further broker adds 1 to the Kafka and HTTP ports, and 2 to the
 cluster and gossip ports. Only broker 1 uses an AMQP or RocketMQ address that you set.

@@ -52,8 +52,8 @@ func Command() *cli.Command {
 		Name: "serve", Usage: "run a broker",
 		Description: `Without flags, runs a single broker on 127.0.0.1 with its data in ./balsa-data. It uses port
 9092 for Kafka and AMQP clients, 9192 for traffic between brokers, 9193 for gossip, and 9644 for HTTP. If they are
-free, it also uses 5672 for AMQP clients, and 8081, 9876, 10909 and 10911 for RocketMQ clients. SIGTERM or Ctrl-C stops the
-broker gracefully, and a second signal stops it immediately.
+free, it also uses 5672 for AMQP clients, and 8081, 9876, 10909 and 10911 for RocketMQ clients. SIGTERM or Ctrl-C
+stops the broker gracefully, and a second signal stops it immediately.
 
 Examples:
   balsa serve

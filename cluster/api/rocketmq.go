@@ -29,8 +29,8 @@ type RocketMQGroup struct {
 	Partitions []PopPartition `json:"partitions,omitempty"`
 }
 
-// PopPartition counts what such a group has not acknowledged in a partition. Its committed offset stays at the oldest of
-// these messages.
+// PopPartition counts what such a group has not acknowledged in a partition. Its committed offset stays at the oldest
+// of these messages.
 type PopPartition struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`

@@ -170,7 +170,8 @@ func (m manifests) check(t *testing.T) {
 		}
 	}
 	for _, c := range broker.Ports {
-		if anyone, ok := open[c.Name]; !ok || anyone != slices.Contains([]string{"kafka", "amqp", "rocketmq", "rocketmq-grpc", "rocketmq-gw", "rocketmq-vip", "http"}, c.Name) {
+		public := []string{"kafka", "amqp", "rocketmq", "rocketmq-grpc", "rocketmq-gw", "rocketmq-vip", "http"}
+		if anyone, ok := open[c.Name]; !ok || anyone != slices.Contains(public, c.Name) {
 			t.Errorf("port %s: open %v, to anyone %v", c.Name, ok, anyone)
 		}
 	}

@@ -93,8 +93,10 @@ func (c *comparison) driveGRPC(broker, endpoints string) error {
 // waitingConsumers lets consumers wait at one broker, ten on each connection, and then gives each a message.
 func waitingConsumers(r *Run) error {
 	const limitMiB, groups, topic = 1024, 100, "waited-for"
-	c, err := harness.New(harness.Options{Nodes: 1, Dir: filepath.Join(r.dir, "cluster"), RocketMQ: true, GRPC: true,
-		Set: []string{profiling}})
+	c, err := harness.New(harness.Options{
+		Nodes: 1, Dir: filepath.Join(r.dir, "cluster"), RocketMQ: true, GRPC: true,
+		Set: []string{profiling},
+	})
 	if err != nil {
 		return err
 	}

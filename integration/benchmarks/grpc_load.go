@@ -194,7 +194,9 @@ func (l *grpcLoad) consume(c *rocketmqtest.GRPC) error {
 	}
 }
 
-func (l *grpcLoad) produce(ctx context.Context, c *rocketmqtest.GRPC, shape grpcShape, end time.Time, p *grpcPass) error {
+func (l *grpcLoad) produce(
+	ctx context.Context, c *rocketmqtest.GRPC, shape grpcShape, end time.Time, p *grpcPass,
+) error {
 	body := make([]byte, shape.size)
 	rand.Read(body)
 	for {

@@ -42,7 +42,9 @@ func probes() []probe {
 		rocketMQProbe(rocketmq.SendMessage, rocketmqtest.SendFields("orders", 0)...),
 		rocketMQProbe(rocketmq.PullMessage, rocketmqtest.PullFields("group", "orders", 0, 0)...),
 		grpcProbe("QueryRoute", &messaging.QueryRouteRequest{Topic: rocketmqtest.Name("orders")}),
-		grpcProbe("SendMessage", &messaging.SendMessageRequest{Messages: []*messaging.Message{rocketmqtest.Message("orders", "x")}}),
+		grpcProbe("SendMessage", &messaging.SendMessageRequest{
+			Messages: []*messaging.Message{rocketmqtest.Message("orders", "x")},
+		}),
 		grpcProbe("ReceiveMessage", rocketmqtest.ReceiveRequest("group", "orders", time.Second, 0)),
 		{"amqp", "0-9-1 as guest", func(_ *testing.T, nc net.Conn) bool {
 			login := []rabbit.Authentication{&rabbit.PlainAuth{Username: "guest", Password: "guest"}}

@@ -193,7 +193,8 @@ func (r rocketMQ) embedInProxy(ctx context.Context, cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
-	pair, err := authority.Issue(pkix.Name{CommonName: "proxy"}, []string{"localhost"}, now.Add(-time.Hour), now.AddDate(0, 1, 0))
+	pair, err := authority.Issue(pkix.Name{CommonName: "proxy"}, []string{"localhost"}, now.Add(-time.Hour),
+		now.AddDate(0, 1, 0))
 	if err != nil {
 		return err
 	}

@@ -116,7 +116,8 @@ func groupsIn(vhost string, all []api.RocketMQGroup) []api.RocketMQGroup {
 		}
 		for i, p := range g.Partitions { // A shared topic has another name in the team.
 			name, owned := strings.CutPrefix(p.Topic, meta.Qualify(vhost, ""))
-			if g.Partitions[i].Topic = ""; owned {
+			g.Partitions[i].Topic = ""
+			if owned {
 				g.Partitions[i].Topic = name
 			}
 		}

@@ -69,7 +69,10 @@ func (c *Conn) BeginWait() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	const spared = 32
-	if !budget.FitsConnections(memory.State{Connections: t.total + budget.Connections()/spared, WaitingCalls: t.calls + 1}) {
+	if !budget.FitsConnections(memory.State{
+		Connections:  t.total + budget.Connections()/spared,
+		WaitingCalls: t.calls + 1,
+	}) {
 		return false
 	}
 	t.calls++

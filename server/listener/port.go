@@ -35,7 +35,8 @@ type Protocol struct {
 	// value of a port's first protocol applies to all.
 	ChecksAdmission bool
 	// GRPC is set for a port of gRPC clients, which negotiate HTTP/2 in TLS. Many use TLS by default without verifying
-	// the certificate, so a listener without TLS offers a self-signed one. Only the first protocol of a port can set it.
+	// the certificate, so a listener without TLS offers a self-signed one. Only the first protocol of a port can set
+	// it.
 	GRPC bool
 	// Refused is called when a limit refuses a connection. Its argument is positive if the limit is the connection
 	// rate. Failed is called when a connection fails before its protocol is known. Both functions feed metrics, are

@@ -39,8 +39,8 @@ func checkTopicSettings(read, write, perm int64, attributes string) error {
 	return nil
 }
 
-// updateTopic serves UpdateAndCreateTopic. It creates a topic, adds partitions to it, or limits its use. Only the queues
-// for writing can receive messages, so their number applies, and all partitions stay readable.
+// updateTopic serves UpdateAndCreateTopic. It creates a topic, adds partitions to it, or limits its use. Only the
+// queues for writing can receive messages, so their number applies, and all partitions stay readable.
 func (s *Server) updateTopic(r *request) (reply, error) {
 	name, queues := r.Text("topic"), r.Int("writeQueueNums")
 	perm := r.IntOr("perm", wire.PermRead|wire.PermWrite)

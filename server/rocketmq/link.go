@@ -15,9 +15,9 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/refusal"
 )
 
-// Link is a client of the gRPC front end. The server treats it as a connection without a socket, so both protocols share
-// their logins, sends, transactions and lists of members. Its methods may be called concurrently, and all their errors
-// have the type *Refusal.
+// Link is a client of the gRPC front end. The server treats it as a connection without a socket, so both protocols
+// share their logins, sends, transactions and lists of members. Its methods may be called concurrently, and all their
+// errors have the type *Refusal.
 type Link struct {
 	c *conn
 	o LinkOptions

@@ -41,8 +41,10 @@ func TestPoppedMessageReturnsUntilItIsAcknowledged(t *testing.T) {
 	expectText(t, []any{string(m.Body), m.Retries}, "[first 1]")
 	expectCode(t, c.Do(wire.AckMessage, nil, stale...), wire.NoMessage, "delivered again")
 	c.Must(wire.AckMessage, nil, current...)
-	expectCode(t, c.Do(wire.ChangeInvisibleTime, nil, append(current, wire.Int("invisibleTime", 0))...), wire.NoMessage, "")
-	expectCode(t, c.Do(wire.AckMessage, nil, append(current[:4], wire.Text("extraInfo", "0"))...), wire.SystemError, "extraInfo")
+	expectCode(t, c.Do(wire.ChangeInvisibleTime, nil, append(current, wire.Int("invisibleTime", 0))...), wire.NoMessage,
+		"")
+	expectCode(t, c.Do(wire.AckMessage, nil, append(current[:4], wire.Text("extraInfo", "0"))...), wire.SystemError,
+		"extraInfo")
 }
 
 func TestBrokerAssignsQueuesByTheModeOfTheGroup(t *testing.T) {
@@ -64,7 +66,8 @@ func TestBrokerAssignsQueuesByTheModeOfTheGroup(t *testing.T) {
 	}
 
 	for _, step := range [][2]string{{"POP", "[[POP-1] [POP-1]]"}, {"PULL", "[[PULL0 PULL1] [PULL2]]"}} {
-		clients["a"].Must(wire.SetRequestMode, fmt.Appendf(nil, `{"topic":"orders","consumerGroup":"g","mode":%q}`, step[0]))
+		clients["a"].Must(wire.SetRequestMode,
+			fmt.Appendf(nil, `{"topic":"orders","consumerGroup":"g","mode":%q}`, step[0]))
 		expectText(t, [][]string{assigned("a"), assigned("b")}, step[1])
 	}
 }
@@ -89,7 +92,8 @@ func TestGRPCCallsNeedACurrentSignature(t *testing.T) {
 		c := b.dialGRPC("root")
 		change(c)
 		_, err := c.Send(t.Context(), rocketmqtest.Message("orders", want))
-		if !strings.Contains(fmt.Sprint(err), want) || (err != nil && rocketmqtest.CodeOf(err) != messaging.Unauthorized) {
+		if !strings.Contains(fmt.Sprint(err), want) ||
+			(err != nil && rocketmqtest.CodeOf(err) != messaging.Unauthorized) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
@@ -117,7 +121,8 @@ func TestTeamsHaveTheirOwnPOPGroups(t *testing.T) {
 	shop := b.dialGRPC("shop")
 	_ = shop.Ack(t.Context(), "g", received["pay"])
 	for _, names := range [][2]string{{"@pay@g", "orders"}, {"g", "@pay@orders"}} {
-		if m, _ := shop.Receive(t.Context(), rocketmqtest.ReceiveRequest(names[0], names[1], time.Hour, 0)); len(m) > 0 {
+		m, _ := shop.Receive(t.Context(), rocketmqtest.ReceiveRequest(names[0], names[1], time.Hour, 0))
+		if len(m) > 0 {
 			t.Errorf("%v delivers %q", names, m[0].Body)
 		}
 	}

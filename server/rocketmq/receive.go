@@ -34,7 +34,9 @@ func (r *request) groupSettings(group string) config.RocketMQGroup {
 
 // receive delivers messages to a POP consumer, and waits for some until the given time or until ctx ends. The messages
 // that have no retry left become dead letters instead. q needs no Group, Host, MaxBytes or OnlyDue.
-func (s *Server) receive(ctx context.Context, r *request, group string, q *pop.Request, until time.Time) (pop.Batch, error) {
+func (s *Server) receive(
+	ctx context.Context, r *request, group string, q *pop.Request, until time.Time,
+) (pop.Batch, error) {
 	if err := cmp.Or(checkOwner(group), r.session.PermitPull(ctx, r.handler.name, group, q.Topic)); err != nil {
 		return pop.Batch{}, err
 	}
@@ -107,7 +109,8 @@ func (s *Server) removeExhausted(r *request, group string, b *pop.Batch) {
 
 	err := s.deadLetter(r, group, &dead)
 	if err != nil && s.unheard.Add(r.stored(group)+" dead letters", "") {
-		s.log.Warn("cannot store the dead letters of a RocketMQ consumer group; retrying", "group", r.stored(group), "err", err)
+		s.log.Warn("cannot store the dead letters of a RocketMQ consumer group; retrying", "group", r.stored(group),
+			"err", err)
 	}
 }
 
@@ -159,7 +162,9 @@ func (s *Server) deadLetter(r *request, group string, b *pop.Batch) (failure err
 }
 
 // giveUp makes a dead letter of a delivered message, if the receipt is valid.
-func (s *Server) giveUp(ctx context.Context, r *request, group, topic string, partition int32, receipt pop.Receipt) error {
+func (s *Server) giveUp(
+	ctx context.Context, r *request, group, topic string, partition int32, receipt pop.Receipt,
+) error {
 	// The message stays invisible while it is copied.
 	x := &pop.Settlement{Outcome: pop.Later, Invisible: requestTime, Receipts: []pop.Receipt{receipt}}
 	x.Key.Partition = partition

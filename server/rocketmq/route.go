@@ -183,7 +183,8 @@ func (s *Server) queuesOf(r *request, name string) (Route, error) {
 	switch name {
 	case wire.DefaultTopic:
 		if !s.node.Config().AutoCreateTopics() {
-			return Route{}, refuse(wire.TopicNotExist, "sends create no topics, because auto.create.topics.enable is false")
+			return Route{}, refuse(wire.TopicNotExist,
+				"sends create no topics, because auto.create.topics.enable is false")
 		}
 		return queuesIn(nil, defaultQueues), nil
 	case wire.ReplyTopic, wire.Cluster: // clients use these routes only to find the brokers
@@ -198,7 +199,8 @@ func (s *Server) queuesOf(r *request, name string) (Route, error) {
 	case t == nil:
 		return Route{}, noTopic(name)
 	case len(t.Partitions) > wire.MaxQueues:
-		return Route{}, refuse(wire.SystemError, "RocketMQ clients can use topics with at most %d partitions", wire.MaxQueues)
+		return Route{}, refuse(wire.SystemError, "RocketMQ clients can use topics with at most %d partitions",
+			wire.MaxQueues)
 	default:
 		return queuesIn(t, 0), nil
 	}

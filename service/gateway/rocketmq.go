@@ -36,7 +36,8 @@ func noRocketMQTopic(name string) error {
 }
 
 func closedByPerm(topic, what string) error {
-	return refusal.Errorf(refusal.Forbidden, "the setting %s of the topic %.200q forbids %s", config.RocketMQPerm, topic, what)
+	return refusal.Errorf(refusal.Forbidden, "the setting %s of the topic %.200q forbids %s", config.RocketMQPerm,
+		topic, what)
 }
 
 // checkReadable refuses a delivery from a topic that an operator has closed to RocketMQ's consumers.

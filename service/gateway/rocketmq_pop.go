@@ -12,7 +12,8 @@ import (
 	"github.com/balsa-broker/balsa/service/rocketmq/pop"
 )
 
-// This file has the deliveries and the acknowledgements of RocketMQ's POP consumers. They need the permissions of a pull.
+// This file has the deliveries and the acknowledgements of RocketMQ's POP consumers. They need the permissions of a
+// pull.
 
 // Pop delivers messages of the topic q.Topic to a member of a group, and waits for some until the given time. It sets
 // q.Group and q.OnlyDue. The caller must pass what the client does not receive to GiveBack.
@@ -61,7 +62,8 @@ func (s *Session) Pop(ctx context.Context, request, group string, q *pop.Request
 func (s *Session) RetriesToPop(group string) *meta.Topic {
 	name := wire.RetryPrefix + group
 	t := s.rocketMQTopic(name)
-	if t == nil || t.HasLedger() || len(name) > wire.MaxTopic || !s.g.o.Guard.Permits(s.client.Identity, s.toPull(name)) {
+	if t == nil || t.HasLedger() || len(name) > wire.MaxTopic ||
+		!s.g.o.Guard.Permits(s.client.Identity, s.toPull(name)) {
 		return nil
 	}
 	return t
@@ -78,8 +80,9 @@ func (s *Session) popSource(ctx context.Context, request, group, topic string) (
 	case t == nil:
 		return nil, noRocketMQTopic(topic)
 	case t.Internal || t.Temporary() || len(topic) > wire.MaxTopic:
-		return nil, refusal.Errorf(refusal.Forbidden, "POP consumers cannot read an internal topic, a temporary queue, "+
-			"or a topic whose name has more than %d bytes", wire.MaxTopic)
+		return nil, refusal.Errorf(refusal.Forbidden,
+			"POP consumers cannot read an internal topic, a temporary queue, "+
+				"or a topic whose name has more than %d bytes", wire.MaxTopic)
 	}
 	return t, pop.Enabled(img)
 }

@@ -46,8 +46,8 @@ func (s *Session) Pull(
 	return res, pause, nil
 }
 
-// countPull counts messages that were read, and returns the pause that they cause. It refuses them if the consumer quota
-// is used up.
+// countPull counts messages that were read, and returns the pause that they cause. It refuses them if the consumer
+// quota is used up.
 func (s *Session) countPull(messages, bytes int) (time.Duration, error) {
 	if !s.Metered() {
 		s.team.CountRead(messages, bytes)

@@ -143,7 +143,8 @@ func (l *popLoad) process(ctx context.Context, p place, m *messaging.Message) bo
 		return false
 	}
 	l.note(func(now int) {
-		if l.settled[[2]string{p.group, string(m.Body)}] = true; l.ackBegan[p] == 0 {
+		l.settled[[2]string{p.group, string(m.Body)}] = true
+		if l.ackBegan[p] == 0 {
 			l.ackBegan[p] = now
 		}
 	})

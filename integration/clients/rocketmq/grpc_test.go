@@ -27,14 +27,18 @@ const (
 
 var (
 	grpc50, grpc52 = grpcClient("5.0.8"), grpcClient("5.2.2")
-	popClient      = &library{version: "pop", sources: []string{filepath.Join("pop", "*.java")}, install: java53.install}
+	popClient      = &library{
+		version: "pop", sources: []string{filepath.Join("pop", "*.java")},
+		install: java53.install,
+	}
 )
 
 func grpcClient(version string) *library {
 	return &library{
 		version: "grpc-" + version, sources: []string{filepath.Join("grpc", "*.java")},
 		install: func(ctx context.Context) (string, error) {
-			return peers.InstallJars(ctx, "rocketmq-client-java-"+version, "org.apache.rocketmq:rocketmq-client-java:"+version)
+			return peers.InstallJars(ctx, "rocketmq-client-java-"+version,
+				"org.apache.rocketmq:rocketmq-client-java:"+version)
 		},
 	}
 }
@@ -43,7 +47,9 @@ func grpcClient(version string) *library {
 func installGRPCPackages(ctx context.Context) (variables []string, _ error) {
 	python, errPython := peers.InstallWheel(ctx, "python3", "rocketmq-python-client", "5.1.2")
 	node, errNode := peers.InstallNodePackage(ctx, "rocketmq-client-nodejs", "1.0.8")
-	for name, err := range map[string]error{grpcPythonEnv + "=" + python: errPython, grpcNodeEnv + "=" + node: errNode} {
+	for name, err := range map[string]error{
+		grpcPythonEnv + "=" + python: errPython, grpcNodeEnv + "=" + node: errNode,
+	} {
 		if errors.Is(err, peers.ErrUnavailable) {
 			name += err.Error()
 		} else if err != nil {
@@ -91,7 +97,8 @@ func script(t *testing.T, c *target, installed, path string, args ...string) *ex
 	if c.secure { // These clients verify the certificate, so they need the broker's name.
 		first, _, _ := strings.Cut(c.endpoints, ";")
 		cmd.Env = append(cmd.Env, "ROCKETMQ_ACCESS_KEY="+user, "ROCKETMQ_SECRET_KEY="+secret,
-			"GRPC_DEFAULT_SSL_ROOTS_FILE_PATH="+c.caFile(), "ROCKETMQ_ENDPOINTS="+strings.Replace(first, "127.0.0.1", "localhost", 1))
+			"GRPC_DEFAULT_SSL_ROOTS_FILE_PATH="+c.caFile(), "ROCKETMQ_ENDPOINTS="+strings.Replace(first, "127.0.0.1",
+				"localhost", 1))
 	}
 	return cmd
 }
@@ -102,7 +109,8 @@ func TestGRPCClients(t *testing.T) {
 	c := startDev(t)
 	runGRPCScenarios(t, c, func(prefix string) {
 		for scenario, kind := range map[string]string{
-			"normal": "NORMAL", "filter": "NORMAL", "invisible": "NORMAL", "retry": "NORMAL", "fifo": "FIFO", "delay": "DELAY",
+			"normal": "NORMAL", "filter": "NORMAL", "invisible": "NORMAL", "retry": "NORMAL", "fifo": "FIFO",
+			"delay":       "DELAY",
 			"transaction": "TRANSACTION",
 		} {
 			if *onPeer { // Balsa creates them at the first send.
@@ -112,7 +120,9 @@ func TestGRPCClients(t *testing.T) {
 		if *onPeer {
 			c.createTypedTopic(t, "%DLQ%"+prefix+"retry", "NORMAL")
 		}
-		for _, group := range []string{"normal", "filter", "filter-sql", "invisible", "delay", "transaction", "retry-audit"} {
+		for _, group := range []string{
+			"normal", "filter", "filter-sql", "invisible", "delay", "transaction", "retry-audit",
+		} {
 			if *onPeer {
 				c.updateGroup(t, prefix+group, "")
 			}
@@ -146,7 +156,8 @@ func runGRPCScenarios(t *testing.T, c *target, prepare func(prefix string)) {
 			t.Run(name, func(t *testing.T) {
 				out, err := output(program(t, c, name+"-"))
 				testkit.Must(t, err)
-				if got := strings.Join(slices.Sorted(strings.SplitSeq(strings.TrimSpace(out), "\n")), "\n"); got != grpcResults {
+				got := strings.Join(slices.Sorted(strings.SplitSeq(strings.TrimSpace(out), "\n")), "\n")
+				if got != grpcResults {
 					t.Errorf("got\n%s\nwant\n%s", got, grpcResults)
 				}
 			})

@@ -41,7 +41,8 @@ func TestFieldsAreThoseOfRocketMQ(t *testing.T) {
 
 	for _, ours := range []messaging.Payload{
 		&messaging.QueryRouteRequest{}, &messaging.QueryRouteResponse{}, &messaging.QueryAssignmentRequest{},
-		&messaging.QueryAssignmentResponse{}, &messaging.HeartbeatRequest{}, &messaging.NotifyClientTerminationRequest{},
+		&messaging.QueryAssignmentResponse{}, &messaging.HeartbeatRequest{},
+		&messaging.NotifyClientTerminationRequest{},
 		&messaging.SendMessageRequest{}, &messaging.SendMessageResponse{}, &messaging.RecallMessageRequest{},
 		&messaging.RecallMessageResponse{}, &messaging.EndTransactionRequest{}, &messaging.ReceiveMessageRequest{},
 		&messaging.ReceiveMessageResponse{}, &messaging.AckMessageRequest{}, &messaging.AckMessageResponse{},
@@ -92,13 +93,15 @@ func checkRefusals(t *testing.T, c *target) {
 	}
 
 	for want, change := range map[messaging.Code]func(*messaging.Message, *messaging.System){
-		messaging.OK:                  func(*messaging.Message, *messaging.System) {},
-		messaging.IllegalTopic:        func(m *messaging.Message, _ *messaging.System) { m.Topic.Name = "a b" },
-		messaging.BodyEmpty:           func(m *messaging.Message, _ *messaging.System) { m.Body = nil },
-		messaging.IllegalMessageID:    func(_ *messaging.Message, s *messaging.System) { s.MessageID = "" },
-		messaging.IllegalMessageTag:   func(_ *messaging.Message, s *messaging.System) { s.Tag = "a|b" },
-		messaging.IllegalMessageKey:   func(_ *messaging.Message, s *messaging.System) { s.Keys = []string{" "} },
-		messaging.IllegalMessageGroup: func(_ *messaging.Message, s *messaging.System) { s.MessageGroup = strings.Repeat("g", 64) },
+		messaging.OK:                func(*messaging.Message, *messaging.System) {},
+		messaging.IllegalTopic:      func(m *messaging.Message, _ *messaging.System) { m.Topic.Name = "a b" },
+		messaging.BodyEmpty:         func(m *messaging.Message, _ *messaging.System) { m.Body = nil },
+		messaging.IllegalMessageID:  func(_ *messaging.Message, s *messaging.System) { s.MessageID = "" },
+		messaging.IllegalMessageTag: func(_ *messaging.Message, s *messaging.System) { s.Tag = "a|b" },
+		messaging.IllegalMessageKey: func(_ *messaging.Message, s *messaging.System) { s.Keys = []string{" "} },
+		messaging.IllegalMessageGroup: func(_ *messaging.Message, s *messaging.System) {
+			s.MessageGroup = strings.Repeat("g", 64)
+		},
 		messaging.IllegalDeliveryTime: func(_ *messaging.Message, s *messaging.System) {
 			s.DeliveryTimestamp = timestamppb.New(time.Now().AddDate(2, 0, 0))
 		},
@@ -128,9 +131,13 @@ func checkRefusals(t *testing.T, c *target) {
 	defer settings.Close()
 	testkit.Must(t, settings.Next(&messaging.TelemetryCommand{}))
 	for want, change := range map[messaging.Code]func(*messaging.ReceiveMessageRequest){
-		messaging.IllegalConsumerGroup:    func(r *messaging.ReceiveMessageRequest) { r.Group.Name = "a b" },
-		messaging.IllegalInvisibleTime:    func(r *messaging.ReceiveMessageRequest) { r.InvisibleDuration.Seconds = 13 * 3600 },
-		messaging.IllegalFilterExpression: func(r *messaging.ReceiveMessageRequest) { r.FilterExpression.Expression = "||" },
+		messaging.IllegalConsumerGroup: func(r *messaging.ReceiveMessageRequest) { r.Group.Name = "a b" },
+		messaging.IllegalInvisibleTime: func(r *messaging.ReceiveMessageRequest) {
+			r.InvisibleDuration.Seconds = 13 * 3600
+		},
+		messaging.IllegalFilterExpression: func(r *messaging.ReceiveMessageRequest) {
+			r.FilterExpression.Expression = "||"
+		},
 	} {
 		r := rocketmqtest.ReceiveRequest("refusals", "refusals", time.Minute, time.Second)
 		change(r)

@@ -54,7 +54,10 @@ func startBalsa(t *testing.T, o harness.Options) *target {
 	skipOnPeer(t)
 	o.Nodes, o.RocketMQ, o.GRPC = 3, true, true
 	c := harness.StartForTest(t, o)
-	return &target{nameServers: c.NameServers(), gateway: c.Nodes[0].GatewayAddr, endpoints: c.GRPCEndpoints(), balsa: c}
+	return &target{
+		nameServers: c.NameServers(), gateway: c.Nodes[0].GatewayAddr, endpoints: c.GRPCEndpoints(),
+		balsa: c,
+	}
 }
 
 // startSecure starts a secured cluster with a user who can sign requests, and who has no permissions yet.

@@ -15,7 +15,8 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		// The bodies that are exempt from MaxPlain are at least those that are kept.
 		var r SendMessageRequest
-		if size := bodyBytes(b); Decode(b, &r) == nil {
+		size := bodyBytes(b)
+		if Decode(b, &r) == nil {
 			for _, m := range r.Messages {
 				size -= len(m.Body)
 			}
@@ -25,8 +26,10 @@ func FuzzDecode(f *testing.F) {
 		}
 
 		for _, pair := range [][2]Payload{
-			{&SendMessageRequest{}, &SendMessageRequest{}}, {&ReceiveMessageRequest{}, &ReceiveMessageRequest{}},
-			{&AckMessageRequest{}, &AckMessageRequest{}}, {&TelemetryCommand{}, &TelemetryCommand{}},
+			{&SendMessageRequest{}, &SendMessageRequest{}},
+			{&ReceiveMessageRequest{}, &ReceiveMessageRequest{}},
+			{&AckMessageRequest{}, &AckMessageRequest{}},
+			{&TelemetryCommand{}, &TelemetryCommand{}},
 		} {
 			if Decode(b, pair[0]) != nil {
 				continue

@@ -95,7 +95,8 @@ func (c *conn) checkExposure(s signature) error {
 			"signature can be replayed; enable TLS in the client")
 	}
 	if date, err := time.Parse(dateFormat, s.date); err != nil || time.Since(date).Abs() > maxDateError {
-		return refuse(messaging.Unauthorized, "the date of the signature, %.40q, is not current; check the clock", s.date)
+		return refuse(messaging.Unauthorized, "the date of the signature, %.40q, is not current; check the clock",
+			s.date)
 	}
 	return nil
 }

@@ -80,7 +80,8 @@ func (c *conn) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	x := &call{conn: c, w: w, r: r, ctx: r.Context()}
 	err := x.run(serve, name == telemetry)
-	switch status := statusOf(err); {
+	status := statusOf(err)
+	switch {
 	case err == nil:
 	case name == telemetry: // Clients ignore the statuses inside this stream.
 		finish(w, streamStatus(status.Code), status.Message)

@@ -105,7 +105,8 @@ func (c *conn) forgetSilent() {
 // newClient returns nil if the broker is stopping.
 func (c *conn) newClient(key clientKey, header http.Header) *client {
 	cl := &client{key: key, language: header.Get("X-Mq-Language"), topics: map[string]wire.Subscription{}}
-	software := fmt.Sprintf("rocketmq-grpc-%.20s %.20s", strings.ToLower(cl.language), header.Get("X-Mq-Client-Version"))
+	software := fmt.Sprintf("rocketmq-grpc-%.20s %.20s", strings.ToLower(cl.language),
+		header.Get("X-Mq-Client-Version"))
 	language := wire.LanguageOther
 	if cl.language == languageJava {
 		language = wire.LanguageJava

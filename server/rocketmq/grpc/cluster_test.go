@@ -29,7 +29,8 @@ type broker struct {
 // settingsWith returns the settings of a broker. Each further setting is NAME=VALUE.
 func settingsWith(t testing.TB, more ...string) map[string]string {
 	settings := map[string]string{
-		"balsa.rocketmq.listen": loopback.Any(t), "balsa.rocketmq.gateway.port": "0", "offsets.topic.num.partitions": "1",
+		"balsa.rocketmq.listen": loopback.Any(t), "balsa.rocketmq.gateway.port": "0",
+		"offsets.topic.num.partitions":              "1",
 		"connection.failed.authentication.delay.ms": "0",
 	}
 	for _, setting := range more {
@@ -85,7 +86,8 @@ func (b broker) set(kind kmsg.ConfigResourceType, name string, settings ...strin
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
 	for _, setting := range settings {
 		name, value, _ := strings.Cut(setting, "=")
-		resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+		resource.Configs = append(resource.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
 	}
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, resource)

@@ -14,8 +14,8 @@ import (
 // input charges the requests of one connection to the listener's budget. Its methods may be called concurrently.
 type input struct {
 	account *listener.Account
-	// large is held while a request above streamWindow is read. A client interleaves its requests, which would otherwise
-	// all be incomplete at once. Its capacity is 1.
+	// large is held while a request above streamWindow is read. A client interleaves its requests, which would
+	// otherwise all be incomplete at once. Its capacity is 1.
 	large chan struct{}
 
 	mu                 iolock.Mutex // guards the account and the following fields; held during a wait for memory
@@ -28,7 +28,8 @@ func (in *input) await() {
 	defer in.mu.Unlock()
 }
 
-// count changes the numbers of requests. If all are complete, the client cannot be blamed for the memory that they hold.
+// count changes the numbers of requests. If all are complete, the client cannot be blamed for the memory that they
+// hold.
 func (in *input) count(arriving, complete int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()

@@ -153,8 +153,8 @@ func propertiesOf(m *messaging.Message) wire.Properties {
 	return p
 }
 
-// delivered converts a stored message, whose body the result shares. Properties that are not UTF-8 are left out, because
-// clients could not decode the response (rule R5).
+// delivered converts a stored message, whose body the result shares. Properties that are not UTF-8 are left out,
+// because clients could not decode the response (rule R5).
 func delivered(m *wire.Message, language string) *messaging.Message {
 	s := &messaging.System{
 		BodyDigest: digest(m.Body, language), BodyEncoding: messaging.Identity, MessageType: messaging.Normal,
@@ -216,8 +216,8 @@ func timestamp(millis int64) *timestamppb.Timestamp {
 	return timestamppb.New(time.UnixMilli(min(max(millis, 0), year9999)))
 }
 
-// digest returns the checksum of a body. Each client writes a CRC32 differently, so only Java gets this fast one: in upper
-// case, without leading zeros. All agree on MD5, which RocketMQ uses.
+// digest returns the checksum of a body. Each client writes a CRC32 differently, so only Java gets this fast one: in
+// upper case, without leading zeros. All agree on MD5, which RocketMQ uses.
 func digest(body []byte, language string) *messaging.Digest {
 	if language == languageJava {
 		text := strconv.FormatUint(uint64(crc32.ChecksumIEEE(body)), 16)

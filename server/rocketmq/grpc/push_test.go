@@ -37,7 +37,8 @@ func TestPushConsumerGivesItsMessagesBackWhenItStops(t *testing.T) {
 
 func TestSettingsComeFromTheGroup(t *testing.T) {
 	b := start(t)
-	b.setGroup("billing", "balsa.rocketmq.ordered=true", "balsa.rocketmq.retries=2", "balsa.rocketmq.retry.delays=3s 1m")
+	b.setGroup("billing", "balsa.rocketmq.ordered=true", "balsa.rocketmq.retries=2",
+		"balsa.rocketmq.retry.delays=3s 1m")
 	s, err := b.dial().Telemetry(t.Context(), &messaging.Settings{
 		ClientType: messaging.PushConsumer, Subscription: &messaging.Subscription{Group: rocketmqtest.Name("billing")},
 	})
@@ -47,7 +48,10 @@ func TestSettingsComeFromTheGroup(t *testing.T) {
 	var answer messaging.TelemetryCommand
 	testkit.Must(t, s.Next(&answer))
 	policy := answer.Settings.BackoffPolicy
-	expect(t, []any{*answer.Settings.Subscription.Fifo, policy.MaxAttempts, policy.CustomizedBackoff.Next[1].AsDuration()},
+	expect(t, []any{
+		*answer.Settings.Subscription.Fifo, policy.MaxAttempts,
+		policy.CustomizedBackoff.Next[1].AsDuration(),
+	},
 		"[true 3 1m0s]")
 }
 
@@ -56,7 +60,8 @@ func TestClientNeedsNoSettings(t *testing.T) {
 	c := start(t).dial()
 	testkit.Must(t, c.Do(c.ctx, "Heartbeat", pushHeartbeat))
 	testkit.Must(t, c.Do(c.ctx, "Heartbeat", &messaging.HeartbeatRequest{ClientType: messaging.Producer}))
-	expectCode(t, c.Do(c.ctx, "Heartbeat", &messaging.HeartbeatRequest{ClientType: 5}), messaging.UnrecognizedClientType)
+	expectCode(t, c.Do(c.ctx, "Heartbeat", &messaging.HeartbeatRequest{ClientType: 5}),
+		messaging.UnrecognizedClientType)
 }
 
 // A message is held for a minute, and its consumer may be silent for half of that. Both are a fifteenth here.

@@ -134,7 +134,10 @@ func (x *call) sendBatch(b *pop.Batch, topic *messaging.Resource) error {
 		stored, receipt := &b.Messages[i], b.Receipts[i]
 		m := delivered(stored, x.client.language)
 		m.Topic.ResourceNamespace = topic.ResourceNamespace
-		h := handle{partition: stored.Queue, retried: strings.HasPrefix(stored.Topic, wire.RetryPrefix), Receipt: receipt}
+		h := handle{
+			partition: stored.Queue, retried: strings.HasPrefix(stored.Topic, wire.RetryPrefix),
+			Receipt: receipt,
+		}
 		if h.retried && stored.Topic == topic.Name { // The consumer reads a retry topic like any other.
 			m.Topic.Name, h.retried = topic.Name, false
 		}

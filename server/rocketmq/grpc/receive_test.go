@@ -171,7 +171,9 @@ func TestFiltersSelectMessages(t *testing.T) {
 	}
 
 	// These clients do not compare the tags again, so a list that the broker cannot apply must not select everything.
-	for _, filter := range []*messaging.Filter{{Expression: "red|blue"}, {Type: messaging.FilterSQL, Expression: "price >"}} {
+	for _, filter := range []*messaging.Filter{
+		{Expression: "red|blue"}, {Type: messaging.FilterSQL, Expression: "price >"},
+	} {
 		r := rocketmqtest.ReceiveRequest("invalid", "orders", forever, 0)
 		r.FilterExpression = filter
 		_, err := c.Receive(c.ctx, r)
@@ -194,9 +196,11 @@ func TestMessageWithoutRetriesBecomesADeadLetter(t *testing.T) {
 	next := c.receive("billing", "orders", 1)[0]
 	expect(t, string(next.Body), "a/2")
 	for range 2 {
-		testkit.Must(t, c.Do(c.ctx, "ForwardMessageToDeadLetterQueue", &messaging.ForwardMessageToDeadLetterQueueRequest{
-			Group: rocketmqtest.Name("billing"), Topic: next.Topic, ReceiptHandle: next.SystemProperties.ReceiptHandle,
-		}))
+		testkit.Must(t, c.Do(c.ctx, "ForwardMessageToDeadLetterQueue",
+			&messaging.ForwardMessageToDeadLetterQueueRequest{
+				Group: rocketmqtest.Name("billing"), Topic: next.Topic,
+				ReceiptHandle: next.SystemProperties.ReceiptHandle,
+			}))
 	}
 
 	letters := c.receive("audit", "%DLQ%billing", 2)
@@ -232,7 +236,9 @@ func TestMessageStaysWhileItsDeadLetterIsRefused(t *testing.T) {
 func (b broker) limitQueue(name string, bytes int) {
 	topics, err := b.admin().ListTopics(b.t.Context())
 	testkit.Must(b.t, err)
-	i := slices.IndexFunc(topics.Names(), func(topic string) bool { return strings.Contains(topic, strings.Split(name, "%")[1]) })
+	i := slices.IndexFunc(topics.Names(), func(topic string) bool {
+		return strings.Contains(topic, strings.Split(name, "%")[1])
+	})
 	b.set(kmsg.ConfigResourceTypeTopic, topics.Names()[i], fmt.Sprint("max.message.bytes=", bytes))
 }
 

@@ -87,5 +87,8 @@ func (x *call) queryAssignment(r *messaging.QueryAssignmentRequest) (messaging.P
 	}
 
 	all := &messaging.Queue{Topic: r.Topic, ID: -1, Permission: permissions[route.Perm], Broker: broker}
-	return &messaging.QueryAssignmentResponse{Status: success, Assignments: []*messaging.Assignment{{MessageQueue: all}}}, nil
+	return &messaging.QueryAssignmentResponse{
+		Status:      success,
+		Assignments: []*messaging.Assignment{{MessageQueue: all}},
+	}, nil
 }

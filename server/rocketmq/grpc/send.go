@@ -67,7 +67,8 @@ func checkSend(messages []*messaging.Message) error {
 			return err
 		}
 		s := m.SystemProperties
-		alone := s.DeliveryTimestamp != nil || s.MessageType == messaging.Transactional || s.BodyEncoding == messaging.Gzip
+		alone := s.DeliveryTimestamp != nil || s.MessageType == messaging.Transactional ||
+			s.BodyEncoding == messaging.Gzip
 		switch {
 		case m.Topic.Text() != first.Topic.Name:
 			return refuse(messaging.MessageCorrupted, "the messages of a batch must have the same topic")
@@ -106,10 +107,14 @@ func sendCommand(messages []*messaging.Message) wire.Command {
 		born = s.BornTimestamp.AsTime()
 	}
 
-	// The fields are the group, the topic, the partitions of a new one, the queue, the flags, the time and the properties.
+	// The fields are the group, the topic, the partitions of a new one, the queue, the flags, the time and the
+	// properties.
 	c.Fields = []wire.Field{
-		{Name: []byte("a"), Value: topic}, {Name: []byte("b"), Value: topic}, wire.Int("d", newQueues), wire.Int("e", -1),
-		wire.Int("f", flags), wire.Int("g", born.UnixMilli()), {Name: []byte("i"), Value: propertiesOf(first)},
+		{Name: []byte("a"), Value: topic},
+		{Name: []byte("b"), Value: topic},
+		wire.Int("d", newQueues), wire.Int("e", -1),
+		wire.Int("f", flags), wire.Int("g", born.UnixMilli()),
+		{Name: []byte("i"), Value: propertiesOf(first)},
 	}
 	return c
 }
@@ -135,7 +140,10 @@ func (x *call) recall(r *messaging.RecallMessageRequest) (messaging.Payload, err
 	recalled, err := x.client.Start(x.ctx, wire.Command{Code: wire.RecallMessage, Fields: []wire.Field{
 		wire.Text("topic", r.Topic.Name), wire.Text("recallHandle", r.RecallHandle),
 	}}, 0)()
-	return &messaging.RecallMessageResponse{Status: success, MessageID: strings.ToValidUTF8(recalled.Text("msgId"), "?")}, err
+	return &messaging.RecallMessageResponse{
+		Status:    success,
+		MessageID: strings.ToValidUTF8(recalled.Text("msgId"), "?"),
+	}, err
 }
 
 // transactionID has the offset of the half message, so that a decision settles no other message of its ID (rule R12).

@@ -26,14 +26,20 @@ func TestMessageIsStoredOnceForAllProtocols(t *testing.T) {
 	b.createTopic("orders", 1)
 	c, m := b.dial(), rocketmqtest.Message("orders", "body")
 	s := m.SystemProperties
-	s.MessageID, s.Tag, s.Keys, s.MessageGroup, s.BornHost, s.TraceContext = "id", "red", []string{"k1", "k2"}, "g", "shop", "00-1"
+	s.MessageID, s.Tag, s.Keys, s.MessageGroup, s.BornHost, s.TraceContext = "id", "red", []string{
+		"k1",
+		"k2",
+	}, "g", "shop", "00-1"
 	s.BornTimestamp = timestamppb.New(time.UnixMilli(1234))
 	m.UserProperties = []*messaging.Property{{Key: "price", Value: "5 €"}}
 	expect(t, c.sendMessage(m).MessageID, "id")
 
 	got := c.receive("billing", "orders", 1)[0]
 	s = got.SystemProperties
-	expect(t, []any{s.MessageID, s.Tag, s.Keys, s.MessageGroup, s.BornHost, s.TraceContext, s.BornTimestamp.AsTime().UnixMilli()},
+	expect(t, []any{
+		s.MessageID, s.Tag, s.Keys, s.MessageGroup, s.BornHost, s.TraceContext,
+		s.BornTimestamp.AsTime().UnixMilli(),
+	},
 		"[id red [k1 k2] g shop 00-1 1234]")
 	expect(t, []any{len(got.UserProperties), *got.UserProperties[0], *s.QueueOffset}, "[1 {price 5 €} 0]")
 
@@ -46,7 +52,11 @@ func TestMessageIsStoredOnceForAllProtocols(t *testing.T) {
 func TestBinaryHeadersOfKafkaRecordsAreLeftOut(t *testing.T) {
 	b := start(t)
 	b.createTopic("orders", 1)
-	headers := []kgo.RecordHeader{{Key: "binary", Value: []byte{0xff}}, {Key: "message_id", Value: []byte{0xfe}}, {Key: "a", Value: []byte("b")}}
+	headers := []kgo.RecordHeader{
+		{Key: "binary", Value: []byte{0xff}},
+		{Key: "message_id", Value: []byte{0xfe}},
+		{Key: "a", Value: []byte("b")},
+	}
 	record := &kgo.Record{Topic: "orders", Key: []byte{0xfd}, Headers: headers}
 	testkit.Must(t, b.kafka().ProduceSync(t.Context(), record).FirstErr())
 
@@ -60,7 +70,9 @@ func TestBinaryHeadersOfKafkaRecordsAreLeftOut(t *testing.T) {
 func TestChecksumIsWhatEachClientComputes(t *testing.T) {
 	b := start(t)
 	b.dial().send("orders", "body222")
-	for language, want := range map[string]string{"JAVA": "{1 2A35A9}", "PYTHON": "{2 24079A79FF7977DEB81AC89C097C30E1}"} {
+	for language, want := range map[string]string{
+		"JAVA": "{1 2A35A9}", "PYTHON": "{2 24079A79FF7977DEB81AC89C097C30E1}",
+	} {
 		c := b.dial()
 		c.Language = language
 		expect(t, *c.receive(language, "orders", 1)[0].SystemProperties.BodyDigest, want)
@@ -78,19 +90,27 @@ func TestInvalidMessagesAreRefused(t *testing.T) {
 		change func(*messaging.Message)
 		want   messaging.Code
 	}{
-		"no topic":        {func(m *messaging.Message) { m.Topic = nil }, messaging.IllegalTopic},
-		"topic":           {func(m *messaging.Message) { m.Topic.Name = "a b" }, messaging.IllegalTopic},
-		"internal topic":  {func(m *messaging.Message) { m.Topic.Name = "__consumer_offsets" }, messaging.IllegalTopic},
-		"missing topic":   {func(m *messaging.Message) { m.Topic.Name = "missing" }, messaging.TopicNotFound},
-		"empty body":      {func(m *messaging.Message) { m.Body = nil }, messaging.BodyEmpty},
-		"topic's limit":   {func(m *messaging.Message) { m.Body = make([]byte, 200_000) }, messaging.BodyTooLarge},
-		"broker's limit":  {func(m *messaging.Message) { m.Body = make([]byte, 17<<20) }, messaging.PayloadTooLarge},
-		"no properties":   {func(m *messaging.Message) { m.SystemProperties = nil }, messaging.IllegalMessageID},
-		"tag":             {func(m *messaging.Message) { m.SystemProperties.Tag = "a|b" }, messaging.IllegalMessageTag},
-		"key":             {func(m *messaging.Message) { m.SystemProperties.Keys = []string{"\x01"} }, messaging.IllegalMessageKey},
-		"group":           {func(m *messaging.Message) { m.SystemProperties.MessageGroup = " " }, messaging.IllegalMessageGroup},
-		"priority":        {func(m *messaging.Message) { m.SystemProperties.Priority = new(int32) }, messaging.Unsupported},
-		"compression":     {func(m *messaging.Message) { m.SystemProperties.BodyEncoding = messaging.Gzip }, messaging.BadRequest},
+		"no topic":       {func(m *messaging.Message) { m.Topic = nil }, messaging.IllegalTopic},
+		"topic":          {func(m *messaging.Message) { m.Topic.Name = "a b" }, messaging.IllegalTopic},
+		"internal topic": {func(m *messaging.Message) { m.Topic.Name = "__consumer_offsets" }, messaging.IllegalTopic},
+		"missing topic":  {func(m *messaging.Message) { m.Topic.Name = "missing" }, messaging.TopicNotFound},
+		"empty body":     {func(m *messaging.Message) { m.Body = nil }, messaging.BodyEmpty},
+		"topic's limit":  {func(m *messaging.Message) { m.Body = make([]byte, 200_000) }, messaging.BodyTooLarge},
+		"broker's limit": {func(m *messaging.Message) { m.Body = make([]byte, 17<<20) }, messaging.PayloadTooLarge},
+		"no properties":  {func(m *messaging.Message) { m.SystemProperties = nil }, messaging.IllegalMessageID},
+		"tag":            {func(m *messaging.Message) { m.SystemProperties.Tag = "a|b" }, messaging.IllegalMessageTag},
+		"key": {
+			func(m *messaging.Message) { m.SystemProperties.Keys = []string{"\x01"} }, messaging.IllegalMessageKey,
+		},
+		"group": {
+			func(m *messaging.Message) { m.SystemProperties.MessageGroup = " " }, messaging.IllegalMessageGroup,
+		},
+		"priority": {
+			func(m *messaging.Message) { m.SystemProperties.Priority = new(int32) }, messaging.Unsupported,
+		},
+		"compression": {
+			func(m *messaging.Message) { m.SystemProperties.BodyEncoding = messaging.Gzip }, messaging.BadRequest,
+		},
 		"system property": {property("TRAN_MSG", "true"), messaging.IllegalPropertyKey},
 		"broker's header": {property("balsa-topic-id", "1"), messaging.IllegalPropertyKey},
 		"separator":       {property("a", "b\x02DELAY\x011"), messaging.IllegalPropertyKey},
@@ -117,7 +137,8 @@ func TestInvalidMessagesAreRefused(t *testing.T) {
 func TestMalformedRequestsAreRefused(t *testing.T) {
 	c := start(t).dial()
 	for name, request := range map[string]string{
-		"empty": "", "short prefix": "\x00\x00", "short message": "\x00\x00\x00\x00\x09\x0a", "invalid": "\x00\x00\x00\x00\x01\xff",
+		"empty": "", "short prefix": "\x00\x00", "short message": "\x00\x00\x00\x00\x09\x0a",
+		"invalid":    "\x00\x00\x00\x00\x01\xff",
 		"compressed": "\x01\x00\x00\x00\x00", "two messages": "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",
 	} {
 		s, err := c.Open(c.ctx, "SendMessage", strings.NewReader(request))
@@ -129,7 +150,8 @@ func TestMalformedRequestsAreRefused(t *testing.T) {
 		s.Close()
 	}
 
-	if err := c.Do(c.ctx, "PullMessage", &messaging.StatusResponse{}); !strings.Contains(fmt.Sprint(err), "gRPC status 12") {
+	err := c.Do(c.ctx, "PullMessage", &messaging.StatusResponse{})
+	if !strings.Contains(fmt.Sprint(err), "gRPC status 12") {
 		t.Errorf("an unknown call: got %v, want the status for an unimplemented one", err)
 	}
 	c.ID = ""
@@ -184,7 +206,10 @@ func TestDelayedMessageCanBeRecalled(t *testing.T) {
 		return c.sendMessage(m)
 	}
 	recall := func(handle string) error {
-		return c.Do(c.ctx, "RecallMessage", &messaging.RecallMessageRequest{Topic: rocketmqtest.Name("orders"), RecallHandle: handle})
+		return c.Do(c.ctx, "RecallMessage", &messaging.RecallMessageRequest{
+			Topic:        rocketmqtest.Name("orders"),
+			RecallHandle: handle,
+		})
 	}
 
 	testkit.Must(t, recall(delayed("recalled", forever).RecallHandle))
@@ -223,7 +248,8 @@ func TestTransactionsAreDecidedOrChecked(t *testing.T) {
 	// Another producer of the topic is asked for a missing decision, at another broker.
 	other := brokers[1].dial()
 	s, err := other.Telemetry(t.Context(), &messaging.Settings{
-		ClientType: messaging.Producer, Publishing: &messaging.Publishing{Topics: []*messaging.Resource{rocketmqtest.Name("orders")}},
+		ClientType: messaging.Producer,
+		Publishing: &messaging.Publishing{Topics: []*messaging.Resource{rocketmqtest.Name("orders")}},
 	})
 	testkit.Must(t, err)
 	defer s.Close()

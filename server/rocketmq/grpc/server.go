@@ -1,5 +1,5 @@
-// Package grpc serves the gRPC protocol of RocketMQ 5's clients. It only translates: each client is a rocketmq.Link, and
-// shares all rules with the clients of remoting. docs/design/rocketmq-grpc.md explains the design.
+// Package grpc serves the gRPC protocol of RocketMQ 5's clients. It only translates: each client is a rocketmq.Link,
+// and shares all rules with the clients of remoting. docs/design/rocketmq-grpc.md explains the design.
 //
 // The transport is the HTTP/2 server of the standard library. Unlike a gRPC library, it leaves the reading of a request
 // to the handler, which charges the bytes to the listener's budget.
@@ -45,8 +45,8 @@ func (s *Server) serveConn(nc *listener.Conn) {
 	c.serve()
 }
 
-// Close answers the calls in progress, and ends those that wait for messages. When ctx ends, it gives up on what remains.
-// It must precede the Close of the core.
+// Close answers the calls in progress, and ends those that wait for messages. When ctx ends, it gives up on what
+// remains. It must precede the Close of the core.
 func (s *Server) Close(ctx context.Context) {
 	_ = s.conns.Close(ctx, (*conn).stop, (*conn).kill) // clients repeat the calls that were cut off
 }

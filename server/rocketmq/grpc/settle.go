@@ -70,7 +70,8 @@ func (x *call) settle(group string, from source, s *pop.Settlement) []error {
 	valid, err := x.client.Settle(x.ctx, group, from.topic, s)
 	errs := make([]error, len(s.Receipts))
 	for i := range errs {
-		if errs[i] = err; err == nil && !valid[i] {
+		errs[i] = err
+		if err == nil && !valid[i] {
 			errs[i] = errStale
 		}
 	}
@@ -92,7 +93,8 @@ func (x *call) ack(r *messaging.AckMessageRequest) (messaging.Payload, error) {
 	for i, e := range r.Entries {
 		h, err := parseHandle(e.ReceiptHandle)
 		result := &messaging.AckResult{MessageID: e.MessageID, ReceiptHandle: e.ReceiptHandle, Status: statusOf(err)}
-		if response.Entries[i] = result; err == nil {
+		response.Entries[i] = result
+		if err == nil {
 			from := h.source(r.Group, r.Topic)
 			receipts[from], results[from] = append(receipts[from], h.Receipt), append(results[from], result)
 		}
@@ -106,13 +108,17 @@ func (x *call) ack(r *messaging.AckMessageRequest) (messaging.Payload, error) {
 	response.Status = response.Entries[0].Status
 	for _, result := range response.Entries {
 		if result.Status.Code != response.Entries[0].Status.Code {
-			response.Status = &messaging.Status{Code: messaging.MultipleResults, Message: "the entries have the results"}
+			response.Status = &messaging.Status{
+				Code:    messaging.MultipleResults,
+				Message: "the entries have the results",
+			}
 		}
 	}
 	return response, nil
 }
 
-// changeInvisible serves ChangeInvisibleDuration. The handle stays the same, so a concurrent acknowledgement still works.
+// changeInvisible serves ChangeInvisibleDuration. The handle stays the same, so a concurrent acknowledgement still
+// works.
 func (x *call) changeInvisible(r *messaging.ChangeInvisibleDurationRequest) (messaging.Payload, error) {
 	s := &pop.Settlement{Outcome: pop.Later, Invisible: r.InvisibleDuration.AsDuration()}
 	h, err := parseHandle(r.ReceiptHandle)
@@ -133,5 +139,6 @@ func (x *call) giveUp(r *messaging.ForwardMessageToDeadLetterQueueRequest) (mess
 		return nil, err
 	}
 	from := h.source(r.Group, r.Topic)
-	return &messaging.StatusResponse{Status: success}, x.client.GiveUp(x.ctx, r.Group.Name, from.topic, from.partition, h.Receipt)
+	err = x.client.GiveUp(x.ctx, r.Group.Name, from.topic, from.partition, h.Receipt)
+	return &messaging.StatusResponse{Status: success}, err
 }

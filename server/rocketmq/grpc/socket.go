@@ -18,8 +18,8 @@ const (
 	maxUnwritten = 32 << 10
 )
 
-// socket is the connection that the HTTP server sees. That server reads and writes each frame separately, and a call has
-// five. The socket saves most of those system calls.
+// socket is the connection that the HTTP server sees. That server reads and writes each frame separately, and a call
+// has five. The socket saves most of those system calls.
 type socket struct {
 	net.Conn
 	input

@@ -140,7 +140,10 @@ func (x *call) answerSettings(s *stream, settings *messaging.Settings) error {
 
 func completeProducer(s *messaging.Settings) {
 	s.Publishing.MaxBodySize, s.Publishing.ValidateMessageType = wire.MaxBody, true
-	s.BackoffPolicy = &messaging.RetryPolicy{MaxAttempts: sendAttempts, ExponentialBackoff: doubling(10*time.Millisecond, time.Second)}
+	s.BackoffPolicy = &messaging.RetryPolicy{
+		MaxAttempts:        sendAttempts,
+		ExponentialBackoff: doubling(10*time.Millisecond, time.Second),
+	}
 }
 
 func doubling(first, last time.Duration) *messaging.ExponentialBackoff {
@@ -176,7 +179,10 @@ func (cl *client) check(half *wire.Message) bool {
 
 	m := delivered(half, cl.language)
 	id := transactionID(m.SystemProperties.MessageID, half.Offset)
-	frames, err := messaging.Append(nil, &messaging.TelemetryCommand{Check: &messaging.Check{Message: m, TransactionID: id}})
+	frames, err := messaging.Append(nil, &messaging.TelemetryCommand{Check: &messaging.Check{
+		Message:       m,
+		TransactionID: id,
+	}})
 	if err != nil {
 		return false
 	}

@@ -46,7 +46,9 @@ func NewGRPC(dial func(context.Context) (net.Conn, error)) *GRPC {
 
 // DialGRPC is NewGRPC for an address without TLS.
 func DialGRPC(address string) *GRPC {
-	return NewGRPC(func(ctx context.Context) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "tcp", address) })
+	return NewGRPC(func(ctx context.Context) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	})
 }
 
 // Close closes the connection once no call uses it.

@@ -19,8 +19,8 @@ import (
 // answer. See group.Anchor.
 
 const (
-	// reportTime is how soon a report follows the use of a ledger. The coordinator handles the reports of a group one at
-	// a time, so a topic gets at least reportTimeEach for each of its partitions.
+	// reportTime is how soon a report follows the use of a ledger. The coordinator handles the reports of a group one
+	// at a time, so a topic gets at least reportTimeEach for each of its partitions.
 	reportTime     = time.Second
 	reportTimeEach = 20 * time.Millisecond
 	// trustTime is how long a ledger may be unused before a delivery waits for a report. It exceeds idleTime, so that a
@@ -65,7 +65,8 @@ func (p *progress) prepare(ctx context.Context) error {
 	if (reader.Range{Start: log.LogStart(), Bytes: log.Summary().Size}).Young() {
 		initial = 0
 	}
-	if err := p.report(ctx, group.AnchorRequest{Used: true, Initial: &initial}); !exists {
+	err := p.report(ctx, group.AnchorRequest{Used: true, Initial: &initial})
+	if !exists {
 		return err
 	}
 	return nil

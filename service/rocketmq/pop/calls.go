@@ -15,9 +15,9 @@ import (
 	"github.com/balsa-broker/balsa/service/queue/rpc"
 )
 
-// A call of the kind KindPop starts with the topic's ID (16), the partition (4), the operation (1) and the group. Numbers
-// are varints, and a text is preceded by its length. The answer ends with a refusal.Kind (2). Unless that is 0, the text
-// of the refusal precedes it.
+// A call of the kind KindPop starts with the topic's ID (16), the partition (4), the operation (1) and the group.
+// Numbers are varints, and a text is preceded by its length. The answer ends with a refusal.Kind (2). Unless that is 0,
+// the text of the refusal precedes it.
 //
 //	take:    flags (1), messages, bytes, invisible ms, holder (8), host, topic, filter expression
 //	  answer:  messages, stamps (4 each), their count (4), idle ms (4)

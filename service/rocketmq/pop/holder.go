@@ -13,8 +13,8 @@ import (
 )
 
 // A push consumer names no invisible time, and expects to keep its messages for as long as it runs. The ledger names it
-// as their holder, and the leader asks the gateways whether it is alive (renewal.go). No gateway remembers a message, so
-// the consumer can move to another one.
+// as their holder, and the leader asks the gateways whether it is alive (renewal.go). No gateway remembers a message,
+// so the consumer can move to another one.
 
 // silenceTime is how long a consumer counts as alive without a request. Clients send a heartbeat every 10 s.
 const silenceTime = 30 * time.Second
@@ -42,8 +42,8 @@ type holders struct {
 	byConsumer map[HolderID][]*Holder
 }
 
-// Hold registers a connection of a push consumer. The name must identify the consumer and its user in the whole cluster.
-// The caller must close the result.
+// Hold registers a connection of a push consumer. The name must identify the consumer and its user in the whole
+// cluster. The caller must close the result.
 func (s *Service) Hold(group, name string) *Holder {
 	hash := fnv.New64a()
 	hash.Write(appendString(appendString(nil, group), name))

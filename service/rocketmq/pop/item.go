@@ -70,8 +70,8 @@ func wholeItems(l *ledger) (items [][]byte) {
 	return items
 }
 
-// writeItems returns the items for a ledger's changes, in which new messages have rising offsets. Any prefix of the items
-// leaves a valid ledger, because no item moves the next offset past a new message that a later one adds.
+// writeItems returns the items for a ledger's changes, in which new messages have rising offsets. Any prefix of the
+// items leaves a valid ledger, because no item moves the next offset past a new message that a later one adds.
 func writeItems(l *ledger, loggedNext int64, changes []change) (items [][]byte) {
 	for ; len(changes) > maxChanges; changes = changes[maxChanges:] {
 		for _, c := range changes[:maxChanges] {

@@ -47,7 +47,10 @@ func TestNoPrefixOfItemsSettlesAMessage(t *testing.T) {
 	testkit.Must(t, replica.Apply(wholeItems(&s.ledger)[0]))
 	for offset := range int64(2*maxChanges + 5) {
 		s.next = offset + 1
-		s.put(offset, state{due: 1<<50 + offset%2<<49, lane: uint64(offset), holder: HolderID(offset), deliveries: 60_000})
+		s.put(offset, state{
+			due: 1<<50 + offset%2<<49, lane: uint64(offset), holder: HolderID(offset),
+			deliveries: 60_000,
+		})
 	}
 
 	for _, item := range append(s.takeItems(), wholeItems(&s.ledger)...) {

@@ -21,8 +21,8 @@ import (
 const (
 	// attemptTime limits one call to a leader. The next attempt may go to another leader.
 	attemptTime = 3 * time.Second
-	// failedRest is how long a partition is left alone after a failed attempt, unless its leader changes. The time of the
-	// attempt is added, so that a leader that hangs does not hold up every consumer.
+	// failedRest is how long a partition is left alone after a failed attempt, unless its leader changes. The time of
+	// the attempt is added, so that a leader that hangs does not hold up every consumer.
 	failedRest = 200 * time.Millisecond
 )
 

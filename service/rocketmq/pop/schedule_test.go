@@ -69,7 +69,9 @@ func (w *walk) take() {
 }
 
 func (w *walk) answer() {
-	offsets := slices.DeleteFunc(slices.Sorted(maps.Keys(w.s.open)), func(o int64) bool { return w.s.open[o].deliveries == 0 })
+	offsets := slices.DeleteFunc(slices.Sorted(maps.Keys(w.s.open)), func(o int64) bool {
+		return w.s.open[o].deliveries == 0
+	})
 	if len(offsets) == 0 {
 		return
 	}
@@ -97,7 +99,8 @@ func (w *walk) commit() {
 
 	fresh := newSchedule(w.replica.byID[w.s.id])
 	if fresh.waiting != w.s.waiting || !maps.EqualFunc(fresh.lanes, w.s.lanes, slices.Equal) {
-		w.t.Fatalf("the lanes are %v with %d waiting, want %v with %d", w.s.lanes, w.s.waiting, fresh.lanes, fresh.waiting)
+		w.t.Fatalf("the lanes are %v with %d waiting, want %v with %d", w.s.lanes, w.s.waiting, fresh.lanes,
+			fresh.waiting)
 	}
 	if w.IntN(10) == 0 {
 		w.s = fresh

@@ -170,7 +170,8 @@ func (a *attempt) takeNew() (more bool, _ error) {
 	}
 	if res.Status == reader.TooLarge {
 		return false, refusal.Errorf(refusal.TooLarge,
-			"the message at offset %d has more than %d bytes, which RocketMQ clients cannot receive", res.Next, wire.MaxBody)
+			"the message at offset %d has more than %d bytes, which RocketMQ clients cannot receive",
+			res.Next, wire.MaxBody)
 	}
 
 	// The messages that must wait for their lanes are removed from the body.

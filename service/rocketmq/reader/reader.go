@@ -129,8 +129,8 @@ func (r *Reader) TryRead(ctx context.Context, q *Request, buf []byte) (Result, e
 	return res, err
 }
 
-// Scan is TryRead for a replica that the caller knows to be the leader, and an offset that is within its log. It sets no
-// Result.Changed, and appends the messages to buf.
+// Scan is TryRead for a replica that the caller knows to be the leader, and an offset that is within its log. It sets
+// no Result.Changed, and appends the messages to buf.
 func (r *Reader) Scan(p *partition.Partition, q *Request, buf []byte) (Result, error) {
 	return r.scan(p, q, p.LastStableOffset(), false, buf)
 }

@@ -51,7 +51,8 @@ public class Scenarios {
     static ClientConfiguration configuration() {
         var builder = ClientConfiguration.newBuilder().setEndpoints(System.getenv("ROCKETMQ_ENDPOINTS"));
         if (System.getenv("ROCKETMQ_ACCESS_KEY") instanceof String user) {
-            builder.setCredentialProvider(new StaticSessionCredentialsProvider(user, System.getenv("ROCKETMQ_SECRET_KEY")));
+            builder.setCredentialProvider(
+                new StaticSessionCredentialsProvider(user, System.getenv("ROCKETMQ_SECRET_KEY")));
         }
         return builder.setRequestTimeout(Duration.ofSeconds(20)).build(); // The machine may be busy.
     }
@@ -101,7 +102,8 @@ public class Scenarios {
     static Object normal() throws Exception {
         var name = prefix + "normal";
         try (var producer = producer(name); var consumer = simple(name, name, FilterExpression.SUB_ALL)) {
-            var id = producer.send(message(name, "größe").setTag("red").setKeys("k1").addProperty("price", "5").build());
+            var id = producer.send(message(name, "größe").setTag("red").setKeys("k1")
+                .addProperty("price", "5").build());
             var m = receive(consumer, 1).getFirst();
             consumer.ack(m);
             return List.of(body(m), m.getTag().get(), String.join(" ", m.getKeys()), m.getProperties().get("price"),

@@ -89,7 +89,8 @@ def filter(name):
     p = producer(name)
     for tag in "red", "green", "blue":
         p.send(message(name, tag, [("size", str(len(tag)))], tag=tag))
-    return [consume(simple(name, name, "red||blue"), 2), consume(simple(name + "-sql", name, "size > 3", FilterType.SQL), 2)]
+    by_tag = consume(simple(name, name, "red||blue"), 2)
+    return [by_tag, consume(simple(name + "-sql", name, "size > 3", FilterType.SQL), 2)]
 
 
 def invisible(name):
@@ -162,7 +163,8 @@ def run(scenario):
         os._exit(1)
 
 
-threads = [threading.Thread(target=run, args=(s,)) for s in (normal, filter, invisible, fifo, delay, transaction, retry)]
+SCENARIOS = normal, filter, invisible, fifo, delay, transaction, retry
+threads = [threading.Thread(target=run, args=(s,)) for s in SCENARIOS]
 for thread in threads:
     thread.start()
 for thread in threads:
