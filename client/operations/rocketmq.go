@@ -119,22 +119,24 @@ func AddBacklog(ctx context.Context, adm Client, s *GroupState) error {
 	return nil
 }
 
-// excludeAcknowledged corrects the lag of a group that has acknowledged messages beyond its committed offsets. It keeps
-// the lag of an offset that was reset, because the leader may not know of that yet.
+// excludeAcknowledged corrects the lag of a group that has acknowledged messages beyond its committed offsets. It
+// ignores the counts for an offset that was reset, because the leader may not know of that yet.
 func (s *GroupState) excludeAcknowledged() {
 	type key struct {
 		topic     string
 		partition int32
 	}
-	counted := map[key]api.PopPartition{}
-	for _, p := range s.popped {
-		counted[key{p.Topic, p.Partition}] = p
+	counted := map[key]*api.PopPartition{}
+	for i, p := range s.popped {
+		counted[key{p.Topic, p.Partition}] = &s.popped[i]
 	}
 
 	for i := range s.Lag.Partitions {
 		row := &s.Lag.Partitions[i]
 		if p, known := counted[key{row.Topic, row.Partition}]; known && row.anchored {
 			row.Lag = &p.Lag
+		} else if known {
+			p.Invisible = 0
 		}
 	}
 }

@@ -70,6 +70,7 @@ type conn struct {
 	identity        auth.Identity
 	session         *gateway.Session // replaced when the client authenticates
 	client          client
+	firstPop        time.Time // cleared when a consumer leaves
 	pendingRequests int
 	pendingBytes    int
 	output

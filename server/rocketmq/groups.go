@@ -74,6 +74,10 @@ func (s *Server) unregister(r *request) (reply, error) {
 		_ = s.offsets.Flush(ctx, group) // at worst, they repeat some messages
 	}
 	s.members.Leave(r.conn, group, r.stored(r.Text("producerGroup")))
+
+	r.conn.mu.Lock()
+	defer r.conn.mu.Unlock()
+	r.conn.firstPop = time.Time{}
 	return reply{}, nil
 }
 

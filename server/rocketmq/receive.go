@@ -50,7 +50,7 @@ func (s *Server) receive(
 		return pop.Batch{}, nil
 	}
 
-	q.Host, q.MaxBytes = r.conn.gateway, maxPullBytes
+	q.Host, q.MaxBytes, q.Started = r.conn.gateway, maxPullBytes, r.conn.poppingSince()
 	q.MaxMessages = min(max(q.MaxMessages, 1), maxPopMessages)
 	q.Ordered = q.Ordered || r.groupSettings(group).Ordered()
 	for {
@@ -68,6 +68,16 @@ func (s *Server) receive(
 			return b, nil
 		}
 	}
+}
+
+// poppingSince returns when the connection's latest POP consumer has started, as far as that is known.
+func (c *conn) poppingSince() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.firstPop.IsZero() {
+		c.firstPop = time.Now()
+	}
+	return c.firstPop
 }
 
 // awaitTopic waits for a topic that the first send will create. It returns false if the wait has ended without it.

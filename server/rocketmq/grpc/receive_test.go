@@ -374,3 +374,31 @@ func TestLedgerSurvivesARestart(t *testing.T) {
 	again := c.receive("billing", "orders", 1)
 	expect(t, fmt.Sprint(bodies(again), again[0].SystemProperties.DeliveryAttempt), "[2] 2")
 }
+
+func TestResetAppliesToTheFirstMessageOfTheNextConsumer(t *testing.T) {
+	b := start(t)
+	b.createTopic("orders", 1)
+	adm, first := b.admin(), b.dial()
+	first.send("orders", "0", "1", "2")
+	request := rocketmqtest.ReceiveRequest("billing", "orders", forever, time.Second)
+	request.BatchSize = 1
+	first.take(request, 1)
+
+	offsets := kadm.OffsetsList{{Topic: "orders", At: 2, LeaderEpoch: -1}}.Offsets()
+	testkit.Must(t, adm.CommitAllOffsets(t.Context(), "billing", offsets))
+	expect(t, bodies(b.dial().take(request, 1)), "[2]")
+}
+
+func TestMessagesWaitForThoseFromBeforeTheGroupWasOrdered(t *testing.T) {
+	b := start(t)
+	b.createTopic("orders", 1)
+	c := b.dial()
+	c.send("orders", "a/1")
+	old := c.receive("billing", "orders", 1)
+
+	b.setGroup("billing", "balsa.rocketmq.ordered=true")
+	c.send("orders", "a/2")
+	c.expectNothing("billing", "orders")
+	c.ack("billing", old...)
+	expect(t, bodies(c.receive("billing", "orders", 1)), "[a/2]")
+}

@@ -151,8 +151,8 @@ func FuzzFrame(f *testing.F) {
 		for _, l := range all {
 			checkShape(t, l)
 		}
-		if again.apply(all.snapshot(noGuest{}), noGuest{}) != nil ||
-			!bytes.Equal(again.snapshot(noGuest{}), all.snapshot(noGuest{})) {
+		err := again.apply(all.snapshot(noGuest{}), noGuest{})
+		if err != nil || !bytes.Equal(again.snapshot(noGuest{}), all.snapshot(noGuest{})) {
 			t.Fatalf("the snapshot gives other ledgers: %v", err)
 		}
 	})

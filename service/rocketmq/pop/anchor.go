@@ -41,12 +41,14 @@ func (s *Service) serveAnchor(ctx context.Context, r group.AnchorRequest) (group
 	return anchor, err
 }
 
-// prepare gives the group a ledger, and applies a reset that has happened while the ledger was unused.
-func (p *progress) prepare(ctx context.Context) error {
+// prepare gives the group a ledger. It applies a reset that has happened while the ledger was unused, or before the
+// consumer has started.
+func (p *progress) prepare(ctx context.Context, started time.Time) error {
 	current := func() (exists, trusted bool) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		return p.schedule != nil, p.schedule != nil && (p.reporting || time.Since(p.reported) < trustTime)
+		recent := p.checked.After(started) && (p.reporting || time.Since(p.reported) < trustTime)
+		return p.schedule != nil, p.schedule != nil && recent
 	}
 	if _, trusted := current(); trusted {
 		return nil
@@ -56,7 +58,7 @@ func (p *progress) prepare(ctx context.Context) error {
 	defer p.anchoring.Unlock()
 	exists, trusted := current()
 	if trusted {
-		return nil
+		return ctx.Err()
 	}
 
 	// A group with a ledger keeps working without its coordinator.
@@ -69,7 +71,7 @@ func (p *progress) prepare(ctx context.Context) error {
 	if !exists {
 		return err
 	}
-	return nil
+	return ctx.Err()
 }
 
 // used schedules a report. p.mu must be held.
@@ -132,9 +134,14 @@ func (p *progress) report(ctx context.Context, r group.AnchorRequest) error {
 		return err
 	}
 
+	asked := time.Now()
 	anchor, err := p.l.s.askCoordinator(ctx, r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.checked = asked
+	if err != nil { // The consumers that have waited for this report do not wait again.
+		p.checked = time.Now()
+	}
 	if r.Used {
 		p.reported = time.Now()
 	}

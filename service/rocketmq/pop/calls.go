@@ -19,7 +19,8 @@ import (
 // Numbers are varints, and a text is preceded by its length. The answer ends with a refusal.Kind (2). Unless that is 0,
 // the text of the refusal precedes it.
 //
-//	take:    flags (1), messages, bytes, invisible ms, holder (8), host, topic, filter expression
+//	take:    flags (1), messages, bytes, invisible ms, ns since its start, holder (8), host,
+//	         topic, filter expression
 //	  answer:  messages, stamps (4 each), their count (4), idle ms (4)
 //	settle:  outcome (1), invisible ms, count; for each receipt: offset, stamp
 //	  answer:  for each receipt: 1 if it was valid, or 0
@@ -51,6 +52,7 @@ func (q *Request) append(b []byte) []byte {
 	for _, n := range [...]int64{int64(q.MaxMessages), int64(q.MaxBytes), q.Invisible.Milliseconds()} {
 		b = binary.AppendVarint(b, n)
 	}
+	b = binary.AppendVarint(b, int64(time.Since(q.Started)))
 	b = wire.AppendHost(binary.BigEndian.AppendUint64(b, uint64(q.Holder)), q.Host)
 	return appendString(appendString(b, q.Topic), q.Filter.Expression)
 }
@@ -60,6 +62,7 @@ func readRequest(r *binfields.Reader) *Request {
 	q := &Request{OnlyDue: flags&flagOnlyDue != 0, Ordered: flags&flagOrdered != 0}
 	q.MaxMessages, q.MaxBytes = int(r.Varint()), int(r.Varint())
 	q.Invisible = time.Duration(r.Varint()) * time.Millisecond
+	q.Started = time.Now().Add(-time.Duration(r.Varint()))
 	q.Holder = HolderID(r.Uint64())
 	q.Host = wire.ReadHost(r, flags&flagHostV6 != 0)
 	q.Topic = readString(r)

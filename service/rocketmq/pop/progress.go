@@ -20,6 +20,7 @@ type progress struct {
 	gateways  []int32      // the gateways that wait for a change of the ledger
 	crowded   bool         // they wait for room in it
 	reported  time.Time    // when the last report to the coordinator ended
+	checked   time.Time    // the resets before this time are applied, unless the coordinator has failed
 	reporting bool         // a report is scheduled
 	renewals  renewals
 }

@@ -37,9 +37,10 @@ type Request struct {
 	// MaxMessages is at least 1. The last message may exceed MaxBytes.
 	MaxMessages, MaxBytes int
 	Invisible             time.Duration
-	Holder                HolderID // 0 unless Invisible is renewed
-	Ordered               bool     // new messages wait for the earlier ones of their message group
-	OnlyDue               bool     // see reader.Request
+	Started               time.Time // when the consumer first asked
+	Holder                HolderID  // 0 unless Invisible is renewed
+	Ordered               bool      // new messages wait for the earlier ones of their message group
+	OnlyDue               bool      // see reader.Request
 	// Retries, if set, is the group's retry topic, which is then read too. A redrive puts dead letters there.
 	Retries *meta.Topic
 }

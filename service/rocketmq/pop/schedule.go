@@ -17,6 +17,7 @@ type schedule struct {
 	timers  timers
 	lanes   map[uint64][]int64 // sorted offsets
 	waiting int                // the messages whose due is 0
+	inLanes int                // the messages that have a lane
 
 	unlogged   []change
 	loggedNext int64 // next, as of the last logged change
@@ -49,7 +50,7 @@ func newSchedule(l *ledger) *schedule {
 	for _, offset := range slices.Sorted(maps.Keys(s.open)) {
 		st := s.open[offset]
 		if st.lane != 0 {
-			s.lanes[st.lane] = append(s.lanes[st.lane], offset)
+			s.join(st.lane, offset)
 		}
 		if st.due == 0 {
 			s.waiting++
@@ -57,6 +58,11 @@ func newSchedule(l *ledger) *schedule {
 	}
 	s.rebuildTimers()
 	return s
+}
+
+func (s *schedule) join(lane uint64, offset int64) {
+	s.lanes[lane] = append(s.lanes[lane], offset)
+	s.inLanes++
 }
 
 // rebuildTimers drops the outdated timers.
@@ -85,7 +91,7 @@ func (s *schedule) arm(offset int64) {
 func (s *schedule) put(offset int64, st state) {
 	was, known := s.open[offset]
 	if !known && st.lane != 0 {
-		s.lanes[st.lane] = append(s.lanes[st.lane], offset)
+		s.join(st.lane, offset)
 	}
 	if known && was.due == 0 {
 		s.waiting--
@@ -111,6 +117,7 @@ func (s *schedule) settle(offset int64) (followed bool) {
 	}
 
 	// The message is near the front of its lane, so the front is moved.
+	s.inLanes--
 	lane := s.lanes[st.lane]
 	i, _ := slices.BinarySearch(lane, offset)
 	copy(lane[1:], lane[:i])

@@ -98,7 +98,8 @@ func (w *walk) commit() {
 	expectEqual(w.t, w.replica.byID[w.s.id], &w.s.ledger)
 
 	fresh := newSchedule(w.replica.byID[w.s.id])
-	if fresh.waiting != w.s.waiting || !maps.EqualFunc(fresh.lanes, w.s.lanes, slices.Equal) {
+	if fresh.waiting != w.s.waiting || fresh.inLanes != w.s.inLanes ||
+		!maps.EqualFunc(fresh.lanes, w.s.lanes, slices.Equal) {
 		w.t.Fatalf("the lanes are %v with %d waiting, want %v with %d", w.s.lanes, w.s.waiting, fresh.lanes,
 			fresh.waiting)
 	}

@@ -36,7 +36,7 @@ type taken struct {
 
 // take delivers messages to a gateway. It returns when their new state is committed (rule S2).
 func (p *progress) take(ctx context.Context, q *Request, gateway int32) (taken, error) {
-	if err := p.prepare(ctx); err != nil {
+	if err := p.prepare(ctx, q.Started); err != nil {
 		return taken{}, err
 	}
 
@@ -155,7 +155,9 @@ func (a *attempt) takeNew() (more bool, _ error) {
 	if s.next >= log.LastStableOffset() {
 		return false, nil
 	}
-	if a.full() {
+
+	// The messages from before the group was ordered have no lanes, so all new ones wait for them.
+	if a.full() || (a.q.Ordered && s.inLanes < len(s.open)) {
 		a.crowded = true
 		return false, nil
 	}
