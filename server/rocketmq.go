@@ -122,7 +122,7 @@ func (s *Server) listenGRPC() (sockets []namedSocket, _ error) {
 		case err == nil:
 			sockets = append(sockets, namedSocket{socket, l.Name})
 		case !explicit && isSetting:
-			s.o.Logger.Warn("this broker has no port for RocketMQ's gRPC clients; set "+config.RocketMQGRPC,
+			s.o.Logger.Warn("this broker has no port for RocketMQ's gRPC clients; set balsa.rocketmq.grpc.port",
 				"address", l.Address, "err", e.Problem)
 		case isSetting:
 			e.Value = config.RocketMQGRPC + "=" + portOf(l.Address)

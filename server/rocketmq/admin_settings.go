@@ -25,7 +25,7 @@ func (r *request) changeSettings(kind kmsg.ConfigResourceType, name string, edit
 	if len(edits) == 0 {
 		return nil
 	}
-	change := gateway.SettingsChange{SettingsChange: admin.SettingsChange{Kind: kind, Name: name, Edits: edits}}
+	change := gateway.SettingsChange{Kind: kind, Name: name, Edits: edits}
 	return r.session.Admin(gateway.Request{Name: r.handler.name}).ChangeSettings(r.ctx, change)
 }
 

@@ -41,8 +41,8 @@ func (s *Session) Pop(ctx context.Context, request, group string, q *pop.Request
 	for {
 		if pause := s.PullPause(); pause > 0 {
 			left := time.Until(until)
-			if retry.Sleep(ctx, min(pause, left)) != nil || pause > left {
-				return pop.Batch{}, nil
+			if err := retry.Sleep(ctx, min(pause, left)); err != nil || pause > left {
+				return pop.Batch{}, err
 			}
 		}
 		b, err := s.g.o.RocketMQ.Pop.Receive(ctx, t, q, until, admit)
