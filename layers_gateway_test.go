@@ -33,7 +33,7 @@ var behindGateway = map[string]string{
 
 	adminType: `CheckAutomaticTopic ProducerIDs Quorum`,
 
-	"service/rocketmq/reader.Reader": `Bounds CheckFilter FirstTime OffsetAt Range StoreTime`,
+	"service/rocketmq/reader.Reader": `Bounds CheckExactFilter CheckFilter FirstTime OffsetAt Range StoreTime`,
 
 	"service/quota.Quotas": `Connection HTTPConnection Len`,
 

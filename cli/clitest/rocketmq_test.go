@@ -1,6 +1,9 @@
 package clitest
 
 import (
+	"io"
+	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -83,8 +86,15 @@ func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
 			ReceiptHandle: messages[1].SystemProperties.ReceiptHandle,
 		}))
 	c.must("group list", "billing", "rocketmq")
-	c.must("group describe billing", "invisible: 1  dead letters: 1 (queue %DLQ%billing)")
+	c.must("group describe billing", "invisible: 1 dead letters: 1 (queue %DLQ%billing)")
 	c.must("group describe billing -o json", `"total_lag": 2`, `"invisible": 1`)
+	response, err := http.Get("http://" + b.HTTPAddress() + "/console/group?group=billing")
+	testkit.Must(t, err)
+	defer response.Body.Close()
+	page, _ := io.ReadAll(response.Body)
+	if !regexp.MustCompile(`(?s)Invisible</dt><dd>1<.*Dead letters</dt><dd><a [^>]*>1<`).Match(page) {
+		t.Errorf("the console does not show the counts:\n%s", page)
+	}
 
 	c.must("queue redrive %DLQ%billing")
 	got := receive(2)
@@ -92,7 +102,7 @@ func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
 		t.Errorf("received %q and %q after the redrive, want dead and new", got[0].Body, got[1].Body)
 	}
 
-	c.must("group reset-offsets billing --topic orders --to-earliest --yes")
+	c.must("group reset-offsets billing --topic orders --to-start --execute")
 	c.must("group describe billing -o json", `"lag": 4`)
 	if first := receive(4)[0]; first.SystemProperties.DeliveryAttempt != 1 {
 		t.Errorf("the attempt after a reset is %d, want 1", first.SystemProperties.DeliveryAttempt)
