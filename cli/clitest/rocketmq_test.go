@@ -61,6 +61,7 @@ func TestGroupOfGRPCConsumersIsShownResetAndRedriven(t *testing.T) {
 	b := servertest.Start(t, map[string]string{
 		"balsa.rocketmq.listen":       loopback.Any(t),
 		"balsa.rocketmq.gateway.port": "0",
+		"balsa.http.listen":           loopback.Any(t),
 	})
 	c, client := commands{t, b.Address}, rocketmqtest.DialGRPC(b.RocketMQGRPCAddress())
 	defer client.Close()

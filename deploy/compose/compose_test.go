@@ -81,7 +81,7 @@ func TestPortsAndMounts(t *testing.T) {
 			}
 		}
 	}
-	if len(taken) != 18 {
+	if len(taken) != 22 {
 		t.Errorf("%d ports: %v", len(taken), taken)
 	}
 }

@@ -19,10 +19,10 @@ spec:
         - { port: kafka }
         - { port: amqp }
         - { port: rocketmq }
-        - { port: rocketmq-grpc }
         - { port: rocketmq-gw }
         - { port: rocketmq-vip }
         - { port: http }
+        - { port: rocketmq-grpc }
     - from:
         - podSelector:
             matchLabels:

@@ -18,13 +18,13 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
     - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
     - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
     - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
     - { name: http, port: 9644, targetPort: http }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 ---
 # The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
 # the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
@@ -65,8 +65,8 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 ---
 # An address for one broker that outlasts its pod. The brokers find each other through these Services.
 apiVersion: v1
@@ -86,8 +86,8 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 ---
 # An address for one broker that outlasts its pod. The brokers find each other through these Services.
 apiVersion: v1
@@ -107,5 +107,5 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: 5672, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: gossip, port: 9193, targetPort: gossip }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }

@@ -136,13 +136,13 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: 5672 }
             - { name: rocketmq, containerPort: 9876 }
-            - { name: rocketmq-grpc, containerPort: 8081 }
             - { name: rocketmq-gw, containerPort: 10911 }
             - { name: rocketmq-vip, containerPort: 10909 }
             - { name: cluster, containerPort: 9192 }
             - { name: gossip, containerPort: 9193 }
             - { name: gossip-udp, containerPort: 9193, protocol: UDP }
             - { name: http, containerPort: 9644 }
+            - { name: rocketmq-grpc, containerPort: 8081 }
           # The HTTP port answers from the start, regardless of the cluster's state, so only a hung process is
           # restarted.
           livenessProbe:

@@ -16,7 +16,6 @@ spec:
         - { port: kafka }
         - { port: amqp }
         - { port: rocketmq }
-        - { port: rocketmq-grpc }
         - { port: rocketmq-gw }
         - { port: rocketmq-vip }
         - { port: http }
@@ -25,6 +24,7 @@ spec:
         - { port: {{ .target }} }
         {{- end }}
         {{- end }}
+        - { port: rocketmq-grpc }
     - from:
         - podSelector:
             matchLabels:

@@ -14,13 +14,13 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: {{ include "balsa.amqpPort" . }}, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
     - { name: rocketmq-vip, port: 10909, targetPort: rocketmq-vip }
     - { name: cluster, port: 9192, targetPort: cluster }
     - { name: gossip, port: 9193, targetPort: gossip }
     - { name: gossip-udp, port: 9193, targetPort: gossip-udp, protocol: UDP }
     - { name: http, port: 9644, targetPort: http }
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 ---
 # The bootstrap address for clients, which leads to any ready broker. Kafka clients connect to balsa:9092 and then learn
 # the addresses of all brokers. AMQP clients stay connected to the broker that they reach through balsa:5672.
@@ -61,7 +61,6 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: amqp, port: {{ include "balsa.amqpPort" $ }}, targetPort: amqp }
     - { name: rocketmq, port: 9876, targetPort: rocketmq }
-    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
     - { name: gossip, port: 9193, targetPort: gossip }
     {{- if $.Values.stableAddresses }}
     - { name: rocketmq-gw, port: 10911, targetPort: rocketmq-gw }
@@ -69,4 +68,5 @@ spec:
     - { name: cluster, port: 9192, targetPort: cluster }
     - { name: http, port: 9644, targetPort: http }
     {{- end }}
+    - { name: rocketmq-grpc, port: 8081, targetPort: rocketmq-grpc }
 {{- end }}

@@ -80,7 +80,6 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: amqp, containerPort: {{ include "balsa.amqpPort" . }} }
             - { name: rocketmq, containerPort: 9876 }
-            - { name: rocketmq-grpc, containerPort: 8081 }
             - { name: rocketmq-gw, containerPort: 10911 }
             - { name: rocketmq-vip, containerPort: 10909 }
             - { name: cluster, containerPort: 9192 }
@@ -92,6 +91,7 @@ spec:
             - { name: {{ .target }}, containerPort: {{ .listen }} }
             {{- end }}
             {{- end }}
+            - { name: rocketmq-grpc, containerPort: 8081 }
           # The HTTP port answers from the start, regardless of the cluster's state, so only a hung process is
           # restarted.
           livenessProbe:
