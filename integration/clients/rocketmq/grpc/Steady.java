@@ -15,7 +15,7 @@ public class Steady {
         var sender = Thread.ofPlatform().start(() -> {
             for (int i = 0; sending.get(); ) {
                 try {
-                    Thread.sleep(20);
+                    Thread.sleep(100);
                     producer.send(Scenarios.message(name, "" + i).setMessageGroup("only").build());
                     System.out.println("sent " + i++);
                 } catch (ClientException | InterruptedException | RuntimeException e) {
