@@ -16,7 +16,7 @@ const (
 	// maxStreams limits the calls in progress on one connection. A client queues the others.
 	maxStreams = 256
 	// streamWindow is how much of a request may arrive before its handler reads it.
-	streamWindow = 256 << 10
+	streamWindow = 64 << 10
 	// maxHeaderBytes limits the metadata of a call. Clients send about 600 bytes.
 	maxHeaderBytes = 8 << 10
 	// writeTime is how long a client may leave a response unread.

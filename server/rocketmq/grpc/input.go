@@ -11,11 +11,15 @@ import (
 	"github.com/balsa-broker/balsa/server/listener"
 )
 
+// freeBytes is the size up to which a request is not charged, as with remoting. Acknowledgements and heartbeats thus
+// never wait for the memory that sends hold.
+const freeBytes = 8 << 10
+
 // input charges the requests of one connection to the listener's budget. Its methods may be called concurrently.
 type input struct {
 	account *listener.Account
-	// large is held while a request above streamWindow is read. A client interleaves its requests, which would
-	// otherwise all be incomplete at once. Its capacity is 1.
+	// large is held from the read of a request above streamWindow to its release. A connection thereby has only one
+	// in the budget, as with the other protocols. Its capacity is 1.
 	large chan struct{}
 
 	mu                 iolock.Mutex // guards the account and the following fields; held during a wait for memory
@@ -49,6 +53,7 @@ type frame struct {
 	in          *input
 	size, taken int
 	complete    bool
+	large       bool // it holds input.large
 	buf         *[]byte
 }
 
@@ -65,6 +70,9 @@ func (in *input) begin(ctx context.Context, r io.Reader, limit int) (*frame, err
 	}
 
 	f := &frame{in: in, size: size, taken: min(size, streamWindow)}
+	if size <= freeBytes {
+		return f, nil
+	}
 	if err := in.take(ctx, f.taken); err != nil {
 		return nil, err
 	}
@@ -75,10 +83,18 @@ func (in *input) begin(ctx context.Context, r io.Reader, limit int) (*frame, err
 // rest reads the message into a buffer that grows as the bytes arrive.
 func (f *frame) rest(ctx context.Context, r io.Reader) ([]byte, error) {
 	in := f.in
+	if f.size <= freeBytes {
+		f.buf = buffers.Get(f.size)
+		if _, err := io.ReadFull(r, (*f.buf)[:f.size]); err != nil {
+			return nil, errors.Join(messaging.ErrMalformed, err)
+		}
+		return (*f.buf)[:f.size], nil
+	}
+
 	if f.size > f.taken {
 		select {
 		case in.large <- struct{}{}:
-			defer func() { <-in.large }()
+			f.large = true
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -114,8 +130,15 @@ func (f *frame) release() {
 	}
 	in := f.in
 	f.in = nil
-	in.account.Release(f.taken)
 	buffers.Put(f.buf)
+	if f.size <= freeBytes {
+		return
+	}
+
+	in.account.Release(f.taken)
+	if f.large {
+		<-in.large
+	}
 	if f.complete {
 		in.account.Consumed(f.size)
 		in.count(0, -1)
