@@ -62,26 +62,26 @@ func (s *Server) WaitingCalls() int {
 	return s.clients.calls
 }
 
-// BeginWait counts a call that keeps a goroutine while it waits, and reports whether there is memory for it. If so, the
+// BeginWait counts n calls that keep a goroutine while they wait, and reports whether they fit into memory. If so, the
 // caller must call EndWait. Such calls share the memory for connections, but leave some for other clients.
-func (c *Conn) BeginWait() bool {
+func (c *Conn) BeginWait(n int) bool {
 	t, budget := &c.s.clients, c.s.o.Memory
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	const spared = 32
 	if !budget.FitsConnections(memory.State{
 		Connections:  t.total + budget.Connections()/spared,
-		WaitingCalls: t.calls + 1,
+		WaitingCalls: t.calls + n,
 	}) {
 		return false
 	}
-	t.calls++
+	t.calls += n
 	return true
 }
 
 // EndWait undoes a successful BeginWait.
-func (c *Conn) EndWait() {
+func (c *Conn) EndWait(n int) {
 	c.s.clients.mu.Lock()
 	defer c.s.clients.mu.Unlock()
-	c.s.clients.calls--
+	c.s.clients.calls -= n
 }

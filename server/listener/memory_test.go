@@ -188,7 +188,7 @@ func TestWaitingCallsShareTheMemoryForConnections(t *testing.T) {
 	s := newServer(nil, 0)
 	s.o.Memory = memory.NewBudget(64 << 20)
 	c, connections := &Conn{s: s}, s.o.Memory.Connections()
-	for c.BeginWait() {
+	for c.BeginWait(1) {
 		if s.WaitingCalls() > 2*connections {
 			t.Fatal("the calls have no limit")
 		}
@@ -200,7 +200,7 @@ func TestWaitingCallsShareTheMemoryForConnections(t *testing.T) {
 		t.Errorf("%d of %d connections fit beside the calls", got, connections)
 	}
 	for s.WaitingCalls() > 0 {
-		c.EndWait()
+		c.EndWait(1)
 	}
 	if limit := s.clients.add("host", &s.o); limit != "" {
 		t.Errorf("without calls, a connection exceeds %s", limit)

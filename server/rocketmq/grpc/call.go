@@ -156,10 +156,10 @@ func unary[Q any, P interface {
 // waiting returns the method for a call that may last long.
 func waiting(serve method) method {
 	return func(x *call) error {
-		if !x.conn.nc.BeginWait() {
+		if !x.conn.nc.BeginWait(1) {
 			return errTooManyWaits
 		}
-		defer x.conn.nc.EndWait()
+		defer x.conn.nc.EndWait(1)
 		return serve(x)
 	}
 }
@@ -178,14 +178,10 @@ func (x *call) readRequest(into messaging.Payload) (err error) {
 	}
 
 	// A client without a login gets no more memory than its first window.
-	if x.frame, err = x.conn.socket.begin(x.ctx, body, limit); err != nil {
-		return cmp.Or(x.ctx.Err(), err)
-	}
 	if err := x.authenticate(); err != nil {
 		return err
 	}
-	encoded, err := x.frame.rest(x.ctx, body)
-	if err != nil {
+	if x.frame, err = x.conn.input.readFrame(x.ctx, body, limit); err != nil {
 		return cmp.Or(x.ctx.Err(), err)
 	}
 
@@ -193,7 +189,7 @@ func (x *call) readRequest(into messaging.Payload) (err error) {
 	if n, err := body.Read(make([]byte, 1)); n > 0 || !errors.Is(err, io.EOF) {
 		return cmp.Or(x.ctx.Err(), messaging.ErrMalformed)
 	}
-	err = messaging.Decode(encoded, into)
+	err = messaging.Decode(x.frame.bytes(), into)
 	if !sends {
 		x.frame.release()
 	}

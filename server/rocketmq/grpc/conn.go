@@ -30,6 +30,7 @@ type conn struct {
 	s      *Server
 	nc     *listener.Conn
 	socket *socket
+	input  input
 
 	ctx    context.Context // ends when the connection accepts no more calls
 	cancel context.CancelFunc
@@ -42,6 +43,7 @@ type conn struct {
 
 func newConn(s *Server, nc *listener.Conn) *conn {
 	c := &conn{s: s, nc: nc, socket: newSocket(nc), logins: make(chan struct{}, 1), clients: map[clientKey]*client{}}
+	c.input.nc, c.input.turn = nc, make(chan struct{}, 1)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

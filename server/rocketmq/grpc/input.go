@@ -4,145 +4,128 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	"github.com/balsa-broker/balsa/internal/buffers"
-	"github.com/balsa-broker/balsa/internal/iolock"
 	"github.com/balsa-broker/balsa/protocol/rocketmq/messaging"
 	"github.com/balsa-broker/balsa/server/listener"
 )
 
-// freeBytes is the size up to which a request is not charged, as with remoting. Acknowledgements and heartbeats thus
-// never wait for the memory that sends hold.
-const freeBytes = 8 << 10
+const (
+	// freeBytes is the size up to which a request is not charged, as with remoting. Acknowledgements and heartbeats
+	// thus never wait for the memory that sends hold.
+	freeBytes = 8 << 10
+	// freeInLine is how many larger requests of a connection may wait for their turn without being counted.
+	freeInLine = 4
+	// waitsPerWindow is the memory of a further one, in waiting calls.
+	waitsPerWindow = 3
+)
 
-// input charges the requests of one connection to the listener's budget. Its methods may be called concurrently.
+// input charges the larger requests of one connection to the listener's budget, one at a time. The budget lets one
+// connection exceed it until that holds nothing, which would never happen if its requests overlapped. The methods may
+// be called concurrently.
 type input struct {
-	account *listener.Account
-	// large is held from the read of a request above streamWindow to its release. A connection thereby has only one
-	// in the budget, as with the other protocols. Its capacity is 1.
-	large chan struct{}
-
-	mu                 iolock.Mutex // guards the account and the following fields; held during a wait for memory
-	arriving, complete int          // requests
+	nc     *listener.Conn
+	turn   chan struct{} // capacity 1; its holder uses the account
+	inLine atomic.Int32
 }
 
-// await returns when no request waits for memory.
-func (in *input) await() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-}
+// awaitTurn takes the turn. Meanwhile, the HTTP server holds up to streamWindow bytes of the request.
+func (in *input) awaitTurn(ctx context.Context) error {
+	defer in.inLine.Add(-1)
+	if in.inLine.Add(1) > freeInLine {
+		if !in.nc.BeginWait(waitsPerWindow) {
+			return errTooManyWaits
+		}
+		defer in.nc.EndWait(waitsPerWindow)
+	}
 
-// count changes the numbers of requests. If all are complete, the client cannot be blamed for the memory that they
-// hold.
-func (in *input) count(arriving, complete int) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.arriving += arriving
-	in.complete += complete
-	in.account.Pause(in.arriving == 0 && in.complete > 0)
-}
-
-func (in *input) take(ctx context.Context, n int) error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return in.account.Take(ctx, n)
+	select {
+	case in.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // frame is one message of a request. It must be released.
 type frame struct {
-	in          *input
-	size, taken int
-	complete    bool
-	large       bool // it holds input.large
-	buf         *[]byte
+	size, taken, received int
+	in                    *input // set while the frame has the turn
+	buf                   *[]byte
 }
 
-// begin reads the prefix of a frame, and charges what can arrive before rest is called. It returns io.EOF if the stream
-// has ended instead.
-func (in *input) begin(ctx context.Context, r io.Reader, limit int) (*frame, error) {
+// readFrame reads a message. It returns io.EOF if the stream has ended instead. The result must be released, also after
+// an error.
+func (in *input) readFrame(ctx context.Context, r io.Reader, limit int) (f *frame, err error) {
 	var prefix [messaging.PrefixSize]byte
 	if _, err := io.ReadFull(r, prefix[:]); err != nil {
 		return nil, err
 	}
-	size, err := messaging.Size(prefix, limit)
-	if err != nil {
+	f = &frame{}
+	if f.size, err = messaging.Size(prefix, limit); err != nil {
 		return nil, err
 	}
 
-	f := &frame{in: in, size: size, taken: min(size, streamWindow)}
-	if size <= freeBytes {
-		return f, nil
-	}
-	if err := in.take(ctx, f.taken); err != nil {
-		return nil, err
-	}
-	in.count(1, 0)
-	return f, nil
-}
-
-// rest reads the message into a buffer that grows as the bytes arrive.
-func (f *frame) rest(ctx context.Context, r io.Reader) ([]byte, error) {
-	in := f.in
 	if f.size <= freeBytes {
 		f.buf = buffers.Get(f.size)
-		if _, err := io.ReadFull(r, (*f.buf)[:f.size]); err != nil {
-			return nil, errors.Join(messaging.ErrMalformed, err)
+		if _, err := io.ReadFull(r, f.bytes()); err != nil {
+			return f, errors.Join(messaging.ErrMalformed, err)
 		}
-		return (*f.buf)[:f.size], nil
+		return f, nil
 	}
-
-	if f.size > f.taken {
-		select {
-		case in.large <- struct{}{}:
-			f.large = true
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		in.account.Expect(f.size)
+	if err := in.awaitTurn(ctx); err != nil {
+		return nil, err
 	}
-
-	f.buf = buffers.Get(f.taken)
-	for have := 0; have < f.size; {
-		if have == f.taken {
-			next := min(f.size, 4*have)
-			if err := in.take(ctx, next-f.taken); err != nil {
-				return nil, err
-			}
-			f.buf, f.taken = buffers.Grow(f.buf, next), next
-		}
-		n, err := r.Read((*f.buf)[have:f.taken])
-		have += n
-		in.account.Received(n)
-		if err != nil && have < f.size {
-			return nil, errors.Join(messaging.ErrMalformed, err)
-		}
-	}
-
-	f.complete = true
-	in.count(-1, 1)
-	return (*f.buf)[:f.size], nil
+	f.in = in
+	return f, f.readCharged(ctx, r)
 }
+
+// readCharged reads the message into a buffer that grows as the bytes arrive.
+func (f *frame) readCharged(ctx context.Context, r io.Reader) error {
+	account := f.in.nc.Memory
+	account.Expect(f.size)
+	for f.received < f.size {
+		if f.received == f.taken {
+			next := min(f.size, max(4*f.received, streamWindow))
+			if err := account.Take(ctx, next-f.taken); err != nil {
+				return err
+			}
+			if f.buf == nil {
+				f.buf = buffers.Get(next)
+			} else {
+				f.buf = buffers.Grow(f.buf, next)
+			}
+			f.taken = next
+		}
+		n, err := r.Read((*f.buf)[f.received:f.taken])
+		f.received += n
+		account.Received(n)
+		if err != nil && f.received < f.size {
+			return errors.Join(messaging.ErrMalformed, err)
+		}
+	}
+
+	// From now on, the client cannot be blamed for the memory.
+	account.Pause(true)
+	return nil
+}
+
+func (f *frame) bytes() []byte { return (*f.buf)[:f.size] }
 
 // release may be called more than once, and on nil.
 func (f *frame) release() {
-	if f == nil || f.in == nil {
+	if f == nil {
 		return
 	}
-	in := f.in
-	f.in = nil
-	buffers.Put(f.buf)
-	if f.size <= freeBytes {
-		return
+	if f.buf != nil {
+		buffers.Put(f.buf)
 	}
-
-	in.account.Release(f.taken)
-	if f.large {
-		<-in.large
+	if f.in != nil {
+		f.in.nc.Memory.Release(f.taken)
+		f.in.nc.Memory.Consumed(f.received)
+		f.in.nc.Memory.Pause(false)
+		<-f.in.turn
 	}
-	if f.complete {
-		in.account.Consumed(f.size)
-		in.count(0, -1)
-	} else {
-		in.count(-1, 0)
-	}
+	*f = frame{}
 }

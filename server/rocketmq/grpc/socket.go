@@ -22,7 +22,6 @@ const (
 // has five. The socket saves most of those system calls.
 type socket struct {
 	net.Conn
-	input
 	in             *bufio.Reader
 	received, sent atomic.Int64 // bytes
 	closed         chan struct{}
@@ -36,14 +35,11 @@ type socket struct {
 
 func newSocket(nc *listener.Conn) *socket {
 	s := &socket{Conn: nc, in: bufio.NewReaderSize(nc, readBuffer), closed: make(chan struct{})}
-	s.input = input{account: nc.Memory, large: make(chan struct{}, 1)}
 	s.written.L = &s.mu
 	return s
 }
 
-// Read takes nothing from the client while a request waits for memory.
 func (s *socket) Read(b []byte) (int, error) {
-	s.input.await()
 	n, err := s.in.Read(b)
 	s.received.Add(int64(n))
 	return n, err

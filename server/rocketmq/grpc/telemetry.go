@@ -88,16 +88,12 @@ func (s *stream) end(cl *client) {
 }
 
 func (x *call) readCommand(into *messaging.TelemetryCommand) error {
-	f, err := x.conn.socket.begin(x.ctx, x.r.Body, messaging.MaxPlain)
-	if err != nil {
-		return err
-	}
+	f, err := x.conn.input.readFrame(x.ctx, x.r.Body, messaging.MaxPlain)
 	defer f.release()
-	encoded, err := f.rest(x.ctx, x.r.Body)
 	if err != nil {
 		return err
 	}
-	return messaging.Decode(encoded, into)
+	return messaging.Decode(f.bytes(), into)
 }
 
 // answerSettings completes a client's settings, and sends them back. A client without a permission gets the defaults,
