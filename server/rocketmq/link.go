@@ -24,6 +24,7 @@ type Link struct {
 
 	turn        chan struct{} // capacity 1; its holder acts as the connection's reader goroutine
 	pausedUntil time.Time     // the end of the pause for the producer quota; guarded by turn
+	lastTopic   string        // of the latest send; guarded by turn
 	transacts   atomic.Bool   // the client has sent a half message
 }
 
@@ -71,6 +72,7 @@ func (l *Link) Close() {
 	c := l.c
 	c.cancel()
 	c.s.members.Remove(c)
+	c.writer.Unload()
 	c.session.Close()
 	c.s.conns.Remove(c)
 }
@@ -163,6 +165,20 @@ func (r *request) handOver(re reply, err error) {
 	}
 }
 
+// AwaitRoom waits until a send of this size would fit into the topic of the previous one, so that the caller can leave
+// its body with the client. It reports no error, because Start does.
+func (l *Link) AwaitRoom(ctx context.Context, size int) {
+	if l.takeTurn(ctx) != nil {
+		return
+	}
+	defer l.endTurn()
+
+	c := l.c
+	if t := c.session.Space().RocketMQTopic(c.s.node.Image(), l.lastTopic); c.awaitRoom() == nil && t != nil {
+		_ = c.writer.AwaitRoomIn(ctx, t, size)
+	}
+}
+
 // Start begins a send, a recall or a decision, and does not use the command afterwards. If spread is not 0, it selects
 // the partition of a send. The function wait returns the response, which has only fields.
 func (l *Link) Start(ctx context.Context, command wire.Command, spread uint32) (wait func() (wire.Command, error)) {
@@ -203,5 +219,9 @@ func (l *Link) dispatch(ctx context.Context, r *request) error {
 	if err := l.c.awaitRoom(); err != nil || ctx.Err() != nil {
 		return errStopping
 	}
+	if carriesMessages(r.Code) {
+		l.lastTopic = r.Text(shortSendFields.topic)
+	}
+	defer l.c.writer.Unload()
 	return l.c.dispatch(r, r.Size())
 }

@@ -181,7 +181,7 @@ func (x *call) readRequest(into messaging.Payload) (err error) {
 	if err := x.authenticate(); err != nil {
 		return err
 	}
-	if x.frame, err = x.conn.input.readFrame(x.ctx, body, limit); err != nil {
+	if x.frame, err = x.readFrame(limit); err != nil {
 		return cmp.Or(x.ctx.Err(), err)
 	}
 

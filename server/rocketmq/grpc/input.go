@@ -55,9 +55,10 @@ type frame struct {
 	buf                   *[]byte
 }
 
-// readFrame reads a message. It returns io.EOF if the stream has ended instead. The result must be released, also after
-// an error.
-func (in *input) readFrame(ctx context.Context, r io.Reader, limit int) (f *frame, err error) {
+// readFrame reads a message of a call. It returns io.EOF if the stream has ended instead. The result must be released,
+// also after an error.
+func (x *call) readFrame(limit int) (f *frame, err error) {
+	ctx, r, in := x.ctx, x.r.Body, &x.conn.input
 	var prefix [messaging.PrefixSize]byte
 	if _, err := io.ReadFull(r, prefix[:]); err != nil {
 		return nil, err
@@ -78,6 +79,9 @@ func (in *input) readFrame(ctx context.Context, r io.Reader, limit int) (f *fram
 		return nil, err
 	}
 	f.in = in
+	if limit == messaging.MaxRequest && f.size > streamWindow { // It is a send.
+		x.client.AwaitRoom(ctx, f.size)
+	}
 	return f, f.readCharged(ctx, r)
 }
 

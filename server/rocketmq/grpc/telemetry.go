@@ -88,7 +88,7 @@ func (s *stream) end(cl *client) {
 }
 
 func (x *call) readCommand(into *messaging.TelemetryCommand) error {
-	f, err := x.conn.input.readFrame(x.ctx, x.r.Body, messaging.MaxPlain)
+	f, err := x.readFrame(messaging.MaxPlain)
 	defer f.release()
 	if err != nil {
 		return err
