@@ -205,7 +205,7 @@ var ofRocketMQ = []removal{
 	{
 		rq + 17, "another commit replaces the ledger", "service/coordinator/group",
 		"case current.ID != 0 && current.ID == r.Have.ID:", "case r.Have.ID != 0:",
-		"server/rocketmq/grpc", "TestGroupSharesItsOffsetWithOtherClients",
+		"server/rocketmq/grpc", "TestResetAppliesToTheFirstMessageOfTheNextConsumer",
 	},
 	{
 		rq + 18, "a message is settled only after its dead letter", "server/rocketmq",
